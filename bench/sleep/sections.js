@@ -363,7 +363,7 @@ async function upgrade(run, full) {
     for (; isCalling; await sleep(10))
       latencies.push(await timed(() => full.clients[0].perform('count', [], { room: nameOf(full.cold()) })))
   })()
-  const ask = () => full.ask('/editions', { edition: { entry: 'limits.js', files, rules: 5 } })
+  const ask = () => full.ask('/editions', { edition: { entry: 'limits.js', files } })
   // A request ends before a long trial does, and the next one continues it.
   const trial = await timed(() =>
     until(

@@ -34,9 +34,6 @@ export function migrate(state) {{
     )
 }
 
-/// The version of the script semantics under which a script can have rooms.
-const ROOM_RULES: u32 = 4;
-
 /// Makes a preparation take several requests of the leader.
 const SLOW: &str = "for (let round = 0; round < 2e7; round++);";
 
@@ -64,7 +61,7 @@ fn start(place: &TestDir, others: usize) -> (Node, Lines) {
 
 /// Upgrades without a dry run, and returns the status and the text of the response.
 fn upgrade(node: &Node, source: &str) -> (u16, String) {
-    let body = json!({"edition": {"entry": "app.js", "files": {"app.js": source}, "rules": ROOM_RULES}});
+    let body = json!({"edition": {"entry": "app.js", "files": {"app.js": source}}});
     request(&node.at, "POST /editions", "", &body.to_string())
 }
 

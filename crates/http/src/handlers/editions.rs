@@ -22,6 +22,10 @@ use crate::protocol::status::{EditionReport, TrialReport};
 /// Extra body bytes allowed in an upgrade request beyond the size limit of a script, for JSON syntax and escapes.
 const AROUND_BYTES: usize = 2 << 20;
 
+/// The newest version of the script semantics, which is `MUTATION_RULES` in `conflux-script`. An edition's `rules` are an upper
+/// limit, so a script has the same digest under this version as when a node loads it from its files.
+const NEWEST_RULES: u32 = 5;
+
 /// `GET /editions`: lists the versions of the code that the cluster has run.
 pub(crate) async fn editions(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [linearizable] = parameters(&uri, ["linearizable"])?;
@@ -68,7 +72,15 @@ pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) 
         Some(_) if back => {
             return Err(Refused::bad("bad_body", "edition and back cannot be combined"));
         }
-        Some(edition) => NewEdition::new(serde_json::to_vec(&edition).expect("it was JSON").into()),
+        Some(mut edition) => {
+            // Without `rules`, a script would be read as one of an early release, which had neither rooms nor mutations.
+            if let Some(script) = edition.as_object_mut()
+                && script.contains_key("files")
+            {
+                script.entry("rules").or_insert(json!(NEWEST_RULES));
+            }
+            NewEdition::new(serde_json::to_vec(&edition).expect("it was JSON").into())
+        }
         None if back => NewEdition::former(),
         None => NewEdition::started_with(),
     };

@@ -21,6 +21,8 @@ pub(crate) const ROOM_RULES: u32 = 4;
 
 /// The version of the script semantics for scripts that export `mutations` or `internalMutations`. It includes [`ROOM_RULES`].
 /// Under earlier versions, those exports are the script's own.
+///
+/// `POST /editions` defaults to the newest version, so a later one must also raise `NEWEST_RULES` in `conflux-http`.
 pub(crate) const MUTATION_RULES: u32 = 5;
 
 #[cfg(test)]
