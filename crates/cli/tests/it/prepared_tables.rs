@@ -88,6 +88,25 @@ fn a_preparation_keeps_to_the_limits_of_a_trial() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_node_near_its_memory_limit_deploys_without_a_preparation() {
+    let place = TestDir::new("prepared-memory");
+    let (node, mut log) = start(&place, 0);
+    // A first deploy starts the threads that the second one needs.
+    assert_eq!(upgrade(&node, &format!("{APP}// changed")).0, 200);
+    let id = node.process_id();
+    let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("the node runs");
+    let size = status.lines().find_map(|line| line.strip_prefix("VmSize:")?.strip_suffix("kB")).expect("Linux has it");
+    let limit = size.trim().parse::<u64>().expect("it is a number") * 1024 / 3 * 4;
+    let limited = std::process::Command::new("prlimit").args([format!("--pid={id}"), format!("--as={limit}")]).status();
+    assert!(limited.expect("prlimit is installed").success());
+
+    assert_eq!(upgrade(&node, &migrating("", "editor")).0, 200);
+    log.text_through("their selects may pause: this process uses");
+    assert_eq!(odd_role(&node), "editor");
+}
+
 #[test]
 fn one_of_two_simultaneous_deploys_wins() {
     let place = TestDir::new("prepared-rivals");

@@ -12,6 +12,7 @@ pub(crate) mod histogram;
 pub(crate) mod inline_task;
 pub(crate) mod json;
 pub(crate) mod lookup;
+pub mod memory;
 pub(crate) mod notice;
 pub(crate) mod offload;
 pub mod options;

@@ -13,6 +13,7 @@ use conflux_core::conversion::ConversionError;
 use conflux_core::{Failure, Index, Upgrade, panics};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::base::memory::Memory;
 use crate::base::{process, watch};
 use crate::message::Source;
 use crate::tables::copy::Copy;
@@ -37,8 +38,12 @@ const BUILD_PAUSE: Duration = Duration::from_millis(1);
 /// Built tables are ready once catching up has written for less than this time, or after this many attempts.
 const CATCH_UP: (Duration, usize) = (Duration::from_millis(200), 3);
 
-/// Ready tables catch up after this pause, or after this multiple of the time that the last attempt took.
+/// Ready tables catch up after this pause at the earliest, and after this multiple of the time that the last attempt took.
 const FOLLOW_PAUSE: (Duration, u32) = (Duration::from_millis(200), 4);
+
+/// While they lack fewer than this many actions, they wait for this multiple instead. Each attempt converts all rooms that are
+/// awake, whereas the writer's first pass after the upgrade compares only the changed ones.
+const BACKLOG: (u64, u32) = (256, 49);
 
 /// Identifies an upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +75,8 @@ enum PreparationError {
     Overtaken,
     #[error("the sweep of the previous upgrade has ended meanwhile")]
     SweepEnded,
+    #[error("{warning}")]
+    Memory { warning: String },
     #[error(transparent)]
     Preview(#[from] PreviewError),
     #[error(transparent)]
@@ -262,6 +269,16 @@ impl Tables {
     }
 }
 
+/// Fails if the process is close to its memory limit. All nodes prepare at once, so they would also be killed at once.
+fn require_memory() -> Result<(), PreparationError> {
+    Memory::now().and_then(Memory::warning).map_or(Ok(()), |warning| Err(PreparationError::Memory { warning }))
+}
+
+/// Returns whether ready tables should catch up, given the actions and the time since the last attempt, which `took` some time.
+fn is_catch_up_due(actions: u64, waited: Duration, took: Duration) -> bool {
+    waited >= took * if actions < BACKLOG.0 { BACKLOG.1 } else { FOLLOW_PAUSE.1 }
+}
+
 /// The task of one preparation.
 struct Preparer {
     tables: Arc<Tables>,
@@ -304,7 +321,7 @@ impl Preparer {
     }
 
     async fn prepare(self: &Arc<Self>) -> Result<(), PreparationError> {
-        if !self.step(|it| Ok(it.preparations().origin.needs_preparation(&it.upgrade)?)).await? {
+        if !self.step(Preparer::is_needed).await? {
             return Ok(());
         }
         // The file must have the rows of the running code.
@@ -317,8 +334,12 @@ impl Preparer {
             self.preparation.enter(Stage::Building { rooms_read, at: Instant::now() });
             sleep(BUILD_PAUSE).await;
         }
+        let mut took = Duration::ZERO;
         for _ in 0..CATCH_UP.1 {
-            if self.step(Preparer::catch_up).await? < CATCH_UP.0 {
+            let begun = Instant::now();
+            let writing_time = self.step(Preparer::catch_up).await?;
+            took = begun.elapsed();
+            if writing_time < CATCH_UP.0 {
                 break;
             }
         }
@@ -326,12 +347,18 @@ impl Preparer {
         self.step(|it| it.preparation.write(|next| Ok(next.database.empty_journal()?))).await?;
         self.preparation.enter(Stage::Ready);
 
-        let mut pause = FOLLOW_PAUSE.0;
         loop {
-            self.preparation.unless_over(sleep(pause)).await?;
+            let ended = Instant::now();
+            loop {
+                self.preparation.unless_over(sleep(FOLLOW_PAUSE.0)).await?;
+                let actions = self.step(Preparer::backlog).await?;
+                if actions > 0 && is_catch_up_due(actions, ended.elapsed(), took) {
+                    break;
+                }
+            }
             let begun = Instant::now();
             self.step(Preparer::catch_up).await?;
-            pause = FOLLOW_PAUSE.0.max(begun.elapsed() * FOLLOW_PAUSE.1);
+            took = begun.elapsed();
         }
     }
 
@@ -358,7 +385,13 @@ impl Preparer {
         caught.map_err(|_| PreparationError::Obsolete)??
     }
 
+    fn is_needed(&self) -> Result<bool, PreparationError> {
+        require_memory()?;
+        Ok(self.preparations().origin.needs_preparation(&self.upgrade)?)
+    }
+
     fn preview(&self, since: Option<(Index, u64)>) -> Result<Capture, PreparationError> {
+        require_memory()?;
         let preview = self.preparations().origin.preview(&self.upgrade, since)?;
         if preview.version.1 == self.preparation.resets { Ok(preview) } else { Err(PreparationError::Obsolete) }
     }
@@ -382,6 +415,7 @@ impl Preparer {
     /// Continues the builds. Returns the number of rooms that they have read, unless they are complete.
     fn build(&self) -> Result<Option<u64>, PreparationError> {
         self.require_space()?;
+        require_memory()?;
         self.preparation.write(|next| {
             if next.is_built() {
                 return Ok(None);
@@ -389,6 +423,13 @@ impl Preparer {
             next.build()?;
             Ok(Some(next.database.rooms_read()?))
         })
+    }
+
+    /// Returns the number of committed actions that the tables lack.
+    fn backlog(&self) -> Result<u64, PreparationError> {
+        let since = self.preparation.write(|next| Ok(next.state.version.0))?;
+        let (index, _) = self.preparations().origin.version();
+        Ok(index.0.saturating_sub(since.0))
     }
 
     /// Brings the built tables to the committed state. Returns how long it has written.
@@ -411,5 +452,17 @@ impl Preparer {
             next.catch_up(preview)?;
             if next.is_built() { Ok(begun.elapsed()) } else { Err(PreparationError::Overtaken) }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ready_tables_catch_up_rarely_unless_they_lack_many_actions() {
+        let is_due = |actions, seconds| is_catch_up_due(actions, Duration::from_secs(seconds), Duration::from_secs(1));
+        assert_eq!([3, 4, 49].map(|seconds| is_due(1, seconds)), [false, false, true]);
+        assert_eq!([3, 4, 49].map(|seconds| is_due(BACKLOG.0, seconds)), [false, true, true]);
     }
 }

@@ -154,6 +154,12 @@ impl Node {
         (Node { _process: process, at }, log)
     }
 
+    #[cfg(target_os = "linux")]
+    pub(crate) fn process_id(&self) -> u32 {
+        let Node { _process: process, .. } = self;
+        process.0.id()
+    }
+
     pub(crate) fn ask(&self, arguments: &[&str]) -> Ran {
         conflux(&[arguments, &["--at", &self.at]].concat(), "")
     }

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::memory::Memory;
+
 /// A condition that does not resolve by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -12,6 +14,14 @@ pub struct Trouble {
     pub problem: String,
     /// A sentence that says what to do.
     pub next_step: String,
+}
+
+impl Memory {
+    /// Returns the trouble of this process, if it is close to its memory limit.
+    #[must_use]
+    pub fn trouble() -> Option<Trouble> {
+        Some(TroubleKind::Memory.with(Memory::now()?.warning()?))
+    }
 }
 
 macro_rules! kinds {
