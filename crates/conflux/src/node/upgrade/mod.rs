@@ -231,7 +231,11 @@ impl Upgrades {
         if asked.is_refusal() {
             refused.push_front((wanted.id, asked.clone()));
             refused.truncate(REFUSALS_MAX);
-            self.discard_tables(wanted);
+            self.end_turn(wanted);
+            // The command may be repeated after any other refusal. The members keep their tables for a minute.
+            if matches!(asked, LeaderReply::Unfit(_)) {
+                self.discard_tables(wanted);
+            }
         }
         drop(refused);
         if let LeaderReply::Working(text) = &asked {
@@ -279,6 +283,13 @@ impl Upgrades {
             let _voters_stay = self.membership.lock_voters().await;
             let offers = self.offers(&wanted.without).await;
             match (self.can_all_follow(wanted.to, &offers), cause) {
+                // Only silence at the start or at the end of a preparation refuses the upgrade.
+                (Err(UpgradeObstacle::NoAnswer { members }), Cause::Command) if self.is_preparing(wanted) => {
+                    let progress = self.prepare_tables(wanted, &offers).await;
+                    let progress = progress.map(|progress| format!(", and {progress}")).unwrap_or_default();
+                    let silent = members.join(", ");
+                    return LeaderReply::Working(format!("{UPGRADE_IN_PROGRESS}: {silent} did not answer{progress}"));
+                }
                 (Err(why), Cause::Command) => return LeaderReply::Refused(why.to_string()),
                 (Err(why), Cause::Deploy) => return LeaderReply::NotLeading(why.to_string()),
                 (Ok(()), Cause::Deploy) if !self.missing(&offers).is_empty() => return not_done(),

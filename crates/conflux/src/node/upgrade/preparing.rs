@@ -11,7 +11,7 @@ use crate::base::process;
 use crate::member::Member;
 use crate::message::Message;
 use crate::node::upgrade::request::{PreparationWanted, UpgradeWanted};
-use crate::node::upgrade::{Offers, Upgrades};
+use crate::node::upgrade::{LOAD_TIME, Offers, Upgrades};
 use crate::tables::UpgradeKey;
 use crate::wire::{Arrival, kind};
 
@@ -49,6 +49,12 @@ impl Upgrades {
 
     fn key_of(&self, wanted: &UpgradeWanted) -> UpgradeKey {
         UpgradeKey { since: self.node.published.running().since(), to: wanted.to }
+    }
+
+    /// Returns whether a member was building the tables of this upgrade at the previous request, if that is recent.
+    pub(super) fn is_preparing(&self, wanted: &UpgradeWanted) -> bool {
+        let key = self.key_of(wanted);
+        self.prepared().is_some_and(|it| it.key == key && it.is_building && it.asked_at.elapsed() < LOAD_TIME)
     }
 
     /// Asks the members to prepare their tables. Returns the progress while the upgrade should wait for any of them.
@@ -120,11 +126,16 @@ impl Upgrades {
         });
     }
 
-    /// Makes all nodes delete the tables that they have prepared for a refused upgrade.
+    /// Lets other deploys prepare, because this one was refused.
+    pub(super) fn end_turn(&self, wanted: &UpgradeWanted) {
+        let key = self.key_of(wanted);
+        self.prepared().take_if(|prepared| prepared.key == key);
+    }
+
+    /// Makes all nodes delete the tables that they have prepared for code that does not fit.
     pub(super) fn discard_tables(&self, wanted: &UpgradeWanted) {
         if self.node.tables.are_declared() {
             let key = self.key_of(wanted);
-            self.prepared().take_if(|prepared| prepared.key == key);
             self.node.broadcast(kind::DISCARD, key.encode());
             self.node.tables.preparations.discard(key);
         }

@@ -162,7 +162,7 @@ impl Upgrades {
             return self.store_script(running.source).await;
         }
         if running.source == self.node.program.own_source() || self.node.options.upgrades_itself {
-            return None;
+            return self.reported_deploy();
         }
         // These are the same files under an earlier release's rules. Only a deploy or a command changes their
         // semantics.

@@ -7,6 +7,7 @@ use conflux::NewEdition;
 use futures_util::future::join;
 
 use super::*;
+use crate::common::{leading, wait_for_notice};
 
 async fn upgrade<C: Container>(node: &Node<C>) {
     node.upgrade(NewEdition::started_with()).await.unwrap();
@@ -149,4 +150,53 @@ async fn a_purge_deletes_the_prepared_tables() {
     compare(&node, &model).await.unwrap();
     assert_eq!(tables_with_word(), [""; 0]);
     node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_may_be_silent_during_a_preparation() {
+    static GATE: OnceLock<()> = OnceLock::new();
+    let convert = |items: Items| {
+        GATE.wait();
+        items
+    };
+    let names = ["a", "b", "c"];
+    let channel = MemoryChannel::new();
+    let disks = names.map(|_| MemoryDisk::new());
+    let mut model = Model::new();
+    let mut earlier = Vec::new();
+    for (name, disk) in names.into_iter().zip(disks.clone()) {
+        let builder = Node::builder(Rooms::new(Board(1)), name).founders(names).channel(channel.clone());
+        earlier.push(builder.disk(disk).default_deadline(Duration::from_secs(60)).open().await.unwrap());
+    }
+    change(&earlier[0], &mut model, "a", Method::Put(1, "w1".into())).await;
+    for node in &earlier {
+        compare(node, &model).await.unwrap();
+    }
+    close(&earlier).await;
+    let mut nodes = Vec::new();
+    for (name, disk) in names.into_iter().zip(disks) {
+        let versions = After::new(Board(1), Board(3), convert).unwrap();
+        let builder = Node::builder(Rooms::new(versions), name).founders(names).channel(channel.clone());
+        nodes.push(builder.disk(disk).upgrades_itself().open().await.unwrap());
+    }
+    serving(&nodes).await;
+    let at = leading(&nodes);
+    let leader = &nodes[at];
+
+    let interrupt = async {
+        wait_for_notice(leader, "are being prepared").await;
+        channel.partition(&[&[names[at], names[(at + 1) % 3]], &[names[(at + 2) % 3]]]);
+        wait_for_notice(leader, "did not answer, and the new tables").await;
+        channel.heal();
+        wait_for_notice(leader, "in progress: the new tables").await;
+        GATE.get_or_init(|| ());
+    };
+    let deploy = async {
+        let upgraded = leader.upgrade(NewEdition::started_with()).await;
+        GATE.get_or_init(|| ());
+        upgraded.unwrap();
+    };
+    join(deploy, interrupt).await;
+    compare(leader, &model).await.unwrap();
+    close(&nodes).await;
 }
