@@ -327,6 +327,71 @@ test('an upgrade that changes no row fails no select while rooms sleep', async (
   }
 })
 
+/** @param {Record<string, string>} columns @param {string} results */
+const counting = (columns, results) => ({
+  rooms: true,
+  timeout,
+  roomsAwake: 10,
+  initialState: { n: 0, label: 'labelled' },
+  mutations: { add: (/** @type {any} */ { state }) => void (state.n += 1) },
+  tables: { counters: { from: '', columns } },
+  selects: { sum: { sql: `select ${results} from counters`, rooms: 'all', public: true } },
+})
+
+test('an open select keeps its rows through a deploy that adds a column', async (t) => {
+  const before = counting({ n: 'integer' }, 'sum(n) as n')
+  const withLabel = {
+    ...counting({ n: 'integer', label: 'text' }, 'sum(n) as n, max(label) as label'),
+    version: 2,
+    previous: before,
+    migrate: (/** @type {unknown} */ state) => state,
+  }
+  const ids = ['a', 'b', 'c']
+  const channel = { name: 'memory', channelName: 'column' }
+  /** @param {string} id @param {object} container */
+  const open = (id, container) =>
+    opened({ ...container, disk: path.join(root, `column-${id}`), id, clusterSize: 3, channel })
+  const nodes = ids.map((id) => open(id, before))
+  /** @param {number} nth */
+  async function restart(nth) {
+    await nodes[nth].close()
+    nodes[nth] = open(ids[nth], withLabel)
+    await nodes[nth].ready()
+  }
+  // The build of so many rooms takes several passes of the writer.
+  await Promise.all(Array.from({ length: 2000 }, (_, nth) => nodes[0].room(`r${nth}`).perform('add')))
+  await restart(0)
+  await restart(1)
+  await until(async () => (await sumOf(nodes[0]).catch(() => 0)) === 2000)
+
+  const { port } = await nodes[0].listenForUsers({ authenticate: () => ({ caller: 'anna' }) })
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/socket`)
+  t.after(() => socket.terminate())
+  /** @param {object} message */
+  const send = (message) => socket.send(JSON.stringify(message))
+  /** @type {object[]} */
+  const updates = []
+  socket.on('message', (text) => {
+    const { type, views = [] } = JSON.parse(String(text))
+    if (type === 'ping') send({ type: 'pong' })
+    updates.push(...views)
+  })
+  await once(socket, 'open')
+  send({ type: 'hello', page: 'one', sent: 0, token: 'anna' })
+  await once(socket, 'message')
+  send({ type: 'view', id: 1, name: 'sum', args: [] })
+  await until(() => updates.length > 0)
+  assert.deepEqual(updates, [{ id: 1, value: [{ n: 2000 }] }])
+
+  await restart(2)
+  await until(() => JSON.stringify(updates).includes('labelled'))
+  assert.deepEqual(
+    updates.filter((update) => !('value' in update || 'patch' in update)),
+    [],
+  )
+  assert.deepEqual(await nodes[0].view('sum', [], { caller: 'anna' }), [{ n: 2000, label: 'labelled' }])
+})
+
 const notes = {
   initialState: [],
   methods: { note: (_, text) => ({ text }) },

@@ -60,13 +60,37 @@ impl WriterPace {
     }
 }
 
+/// Decides when a round of the scan begins.
+struct ScanSchedule {
+    /// The time of the next round that checks everything.
+    due_at: Instant,
+    /// How often the state had been replaced when the last round began.
+    resets: u64,
+}
+
+impl ScanSchedule {
+    /// Returns the extent of the round that begins now, if one is due.
+    fn begin(&mut self, now: Instant, resets: u64) -> Option<ScanExtent> {
+        let is_replaced = std::mem::replace(&mut self.resets, resets) != resets;
+        if self.due_at <= now {
+            self.due_at = now + CHECK_PAUSE;
+            return Some(ScanExtent::Everything);
+        }
+        // After a snapshot or an upgrade, the writer has only inferred which sleeping rooms have changed.
+        is_replaced.then_some(ScanExtent::Rooms)
+    }
+
+    fn note_early_end(&mut self, now: Instant) {
+        self.due_at = self.due_at.min(now + RECHECK_PAUSE);
+    }
+}
+
 pub(super) async fn write_tables(node: Arc<Handle>) {
     let tables = &node.tables;
     let mut news = node.published.news();
     let mut pace = WriterPace::new(Instant::now());
-    let mut check_at = Instant::now();
     let mut probe_at = Instant::now() + PROBE_PAUSE;
-    let mut checked_resets = tables.resets();
+    let mut scans = ScanSchedule { due_at: Instant::now(), resets: tables.resets() };
     let mut check: Option<BoxFuture<'static, bool>> = None;
     tables.preparations.delete_leftovers().await;
     loop {
@@ -88,17 +112,13 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
                 continue;
             }
         }
-        // After a snapshot or an upgrade, the writer has only inferred which sleeping rooms have changed.
-        if check.is_none() && (check_at <= begun || resets != checked_resets) {
-            let extent = if check_at <= begun { ScanExtent::Everything } else { ScanExtent::Rooms };
+        if check.is_none()
+            && let Some(extent) = scans.begin(begun, resets)
+        {
             // A task of its own, because it waits for a pass. Closing the node interrupts it.
             let tables = tables.clone();
             let round = process::spawn(async move { tables.scan(extent).await });
             check = Some(round.map(|ended| matches!(ended, Ok(Some(())))).boxed());
-            checked_resets = resets;
-            if extent == ScanExtent::Everything {
-                check_at = begun + CHECK_PAUSE;
-            }
         }
         if probe_at <= begun {
             tables.probe().await;
@@ -112,10 +132,10 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
                 check = None;
                 if !is_complete && tables.are_declared() && !tables.is_closing() {
                     tracing::warn!("the scan of the tables has ended early, and begins again within a minute");
-                    check_at = check_at.min(Instant::now() + RECHECK_PAUSE);
+                    scans.note_early_end(Instant::now());
                 }
             }
-            () = sleep_until(check_at), if check.is_none() => {}
+            () = sleep_until(scans.due_at), if check.is_none() => {}
             () = sleep_until(probe_at), if tables.has_file() => {}
         }
         if node.published.index() != index {
@@ -150,6 +170,19 @@ mod tests {
             pause
         });
         pauses.collect()
+    }
+
+    #[test]
+    fn a_scan_that_ends_early_is_repeated_within_a_minute() {
+        let start = Instant::now();
+        let minutes = |count: u64| start + Duration::from_secs(60 * count);
+        let mut scans = ScanSchedule { due_at: start, resets: 0 };
+        assert!(matches!(scans.begin(start, 0), Some(ScanExtent::Everything)));
+        assert!(matches!(scans.begin(minutes(1), 1), Some(ScanExtent::Rooms)));
+        scans.note_early_end(minutes(2));
+        assert!(scans.begin(minutes(2), 1).is_none());
+        assert!(matches!(scans.begin(minutes(3), 1), Some(ScanExtent::Everything)));
+        assert!(scans.begin(minutes(4), 1).is_none());
     }
 
     #[test]

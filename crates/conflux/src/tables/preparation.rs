@@ -111,6 +111,18 @@ struct Preparation {
 }
 
 impl Preparation {
+    fn new(key: UpgradeKey, resets: u64, now: Instant) -> Preparation {
+        Preparation {
+            key,
+            resets,
+            begun: now,
+            asked_at: Mutex::new(now),
+            stage: watch::channel(Stage::Building { rooms_read: 0, at: now }).0,
+            is_over: Arc::default(),
+            next: Mutex::default(),
+        }
+    }
+
     fn stage(&self) -> Stage {
         *self.stage.borrow()
     }
@@ -251,15 +263,7 @@ impl Tables {
             *lock(&same.asked_at) = now;
             return same.clone();
         }
-        let preparation = Arc::new(Preparation {
-            key,
-            resets,
-            begun: now,
-            asked_at: Mutex::new(now),
-            stage: watch::channel(Stage::Building { rooms_read: 0, at: now }).0,
-            is_over: Arc::default(),
-            next: Mutex::default(),
-        });
+        let preparation = Arc::new(Preparation::new(key, resets, now));
         if let Some(earlier) = latest.replace(preparation.clone()) {
             earlier.end();
         }
@@ -464,5 +468,65 @@ mod tests {
         let is_due = |actions, seconds| is_catch_up_due(actions, Duration::from_secs(seconds), Duration::from_secs(1));
         assert_eq!([3, 4, 49].map(|seconds| is_due(1, seconds)), [false, false, true]);
         assert_eq!([3, 4, 49].map(|seconds| is_due(BACKLOG.0, seconds)), [false, true, true]);
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "tables")]
+mod purge_tests {
+    use conflux_core::{Container, Context, Digest, Never, Table};
+
+    use super::*;
+    use crate::{FileDisk, MemoryChannel, Node};
+
+    struct Listed;
+
+    impl Container for Listed {
+        type State = Vec<u64>;
+        type Method = u64;
+        type Action = u64;
+        type Rejection = Never;
+
+        fn initial(&self) -> Vec<u64> {
+            Vec::new()
+        }
+
+        fn decide(&self, _: &Vec<u64>, number: u64, _: &Context<'_>) -> Result<Option<u64>, Never> {
+            Ok(Some(number))
+        }
+
+        fn reduce(&self, numbers: &mut Vec<u64>, number: &u64, _: &Context<'_>) {
+            numbers.push(*number);
+        }
+
+        fn tables(&self) -> Vec<Table> {
+            vec![Table::new("numbers", "$place")]
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_purge_that_is_repeated_after_a_restart_ends_no_preparation() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = async || {
+            let builder = Node::builder(Listed, "a").cluster_size(1).channel(MemoryChannel::new());
+            let builder = builder.disk(FileDisk::new(directory.path())).default_deadline(Duration::from_secs(60));
+            let node = builder.open().await.unwrap();
+            node.perform(1).await.expect("it serves");
+            node
+        };
+        let node = open().await;
+        node.core().node.tables.purge(5).await.unwrap();
+        node.close().await;
+
+        let node = open().await;
+        let tables = &node.core().node.tables;
+        let key = UpgradeKey { since: Index(0), to: Source { version: 2, code: Digest(9) } };
+        let preparation = Arc::new(Preparation::new(key, tables.resets(), Instant::now()));
+        *lock(&tables.preparations.latest) = Some(preparation.clone());
+        tables.purge(5).await.unwrap();
+        assert!(matches!(preparation.stage(), Stage::Building { .. }));
+        tables.purge(6).await.unwrap();
+        assert!(matches!(preparation.stage(), Stage::Over));
+        node.close().await;
     }
 }
