@@ -13,8 +13,8 @@ async fn upgrade<C: Container>(node: &Node<C>) {
     node.upgrade(NewEdition::started_with()).await.unwrap();
 }
 
-/// Upgrades to a version with a further table, and edits and queries all the while. With `converts`, each room also gets an item.
-async fn selects_continue_through_an_upgrade(disk: FileDisk, converts: bool) -> Checked {
+/// Upgrades to a version with a further table, and edits and queries every `pause_ms`. With `converts`, each room also gets an item.
+async fn selects_continue_through_an_upgrade(disk: FileDisk, converts: bool, pause_ms: u64) -> Checked {
     let mut model = fill_with_sleeping_rooms(disk.clone()).await;
     let add_item: fn(Items) -> Items = |items| items.into_iter().chain([(7, "w1".into())]).collect();
     let convert = if converts { add_item } else { std::convert::identity };
@@ -37,7 +37,7 @@ async fn selects_continue_through_an_upgrade(disk: FileDisk, converts: bool) -> 
             round += 1;
             let name = format!("r{}", round * 7 % ROOMS);
             change(&node, &mut model, &name, Method::Put(1, format!("x{round}"))).await;
-            sleep(Duration::from_millis(5)).await;
+            sleep(Duration::from_millis(pause_ms)).await;
         }
         Checked::Ok(())
     };
@@ -60,14 +60,14 @@ fn simulated_disk() -> FileDisk {
 #[test]
 fn tables_in_memory_are_ready_when_an_upgrade_commits() {
     for converts in [false, true] {
-        simulated(selects_continue_through_an_upgrade(simulated_disk(), converts)).unwrap();
+        simulated(selects_continue_through_an_upgrade(simulated_disk(), converts, 5)).unwrap();
     }
 }
 
 #[test]
 fn a_file_of_tables_is_ready_when_an_upgrade_commits() {
     let directory = tempfile::tempdir().unwrap();
-    on_threads(selects_continue_through_an_upgrade(FileDisk::new(directory.path()), true), || ()).unwrap();
+    on_threads(selects_continue_through_an_upgrade(FileDisk::new(directory.path()), true, 5), || ()).unwrap();
     assert!(!directory.path().join("tables.next").exists());
 }
 
@@ -78,7 +78,10 @@ fn bugs_of_preparations_are_found() {
 
     for bug in [Bug::PreparationMissesChanges, Bug::TableMissesLastChanges] {
         plant(Some(bug));
-        assert!(simulated(selects_continue_through_an_upgrade(simulated_disk(), false)).is_err(), "{bug:?}");
+        // Each bug needs an edit between two particular steps of the node. Those run on other threads, so one run may miss them.
+        let is_found =
+            |pause_ms| simulated(selects_continue_through_an_upgrade(simulated_disk(), false, pause_ms)).is_err();
+        assert!([5, 3, 2, 1].repeat(4).into_iter().any(is_found), "{bug:?}");
     }
 }
 
