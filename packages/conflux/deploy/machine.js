@@ -5,6 +5,7 @@ import { once } from 'node:events'
 import fs from 'node:fs'
 import net from 'node:net'
 import path from 'node:path'
+import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
 import { Refusal, indented, refuse } from './report.js'
 
@@ -125,19 +126,20 @@ export class Machine {
    * Runs a script. It arrives on standard input, so that no secret appears in a list of processes. The shell parses all of it first,
    * and so never runs half of one. Scripts take turns, because that of an interrupted deploy may still run.
    *
-   * @param {string} script @param {boolean} [takesTurn]
+   * @param {string} script @param {boolean} [takesTurn] @param {(line: string) => void} [onErrorLine] gets each line of standard error at once
    */
-  attempt(script, takesTurn = true) {
+  attempt(script, takesTurn = true, onErrorLine) {
     const child = this.#spawn(takesTurn ? 'flock /run/conflux-step.lock sh -s' : 'sh -s')
     child.stdin.end(
       `main() {\nset -eu\ntrap '' PIPE\ncd /\nPATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n${script}\n}\nmain </dev/null\n`,
     )
+    if (onErrorLine !== undefined) createInterface(child.stderr).on('line', onErrorLine)
     return this.#collect(child)
   }
 
-  /** Like `attempt`, but fails unless the script succeeds. @param {string} what @param {string} script */
-  async run(what, script) {
-    const ran = await this.attempt(script)
+  /** Like `attempt`, but fails unless the script succeeds. @param {string} what @param {string} script @param {(line: string) => void} [onErrorLine] */
+  async run(what, script, onErrorLine) {
+    const ran = await this.attempt(script, true, onErrorLine)
     return ran.status === 0 ? ran : refuse(`${this.id}: cannot ${what}:\n${indented(ran.output)}`)
   }
 

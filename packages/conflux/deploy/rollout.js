@@ -17,7 +17,7 @@ import {
 } from './layout.js'
 import { quoted } from './machine.js'
 import { allEnded } from './prepare.js'
-import { indented, refuse, say, step } from './report.js'
+import { indented, printable, refuse, say, step } from './report.js'
 import { awaitReady, healthOf } from './survey.js'
 
 /** @typedef {import('./layout.js').Cluster} Cluster */
@@ -136,9 +136,16 @@ export async function switchContainer({ reachable }, machine, release, { force }
   const command = `${await upgradeCommand(reachable, release)} --note 'release ${release}'`
   // The release brings its own conflux. Before 0.2.0, that refuses --force, and does not need it.
   const script = force ? `${command} || ${command} --force` : command
-  const { output } = await step('switching the container', () => machine.run('switch the container', script))
+  const { output } = await step('switching the container', () =>
+    machine.run('switch the container', script, showProgress),
+  )
   const advice = undoAdvice(output)
   if (advice !== undefined) say(advice)
+}
+
+/** Passes on a line of `conflux upgrade` if it reports progress, such as that of the new tables. @param {string} line */
+function showProgress(line) {
+  if (line.includes('an upgrade is in progress')) console.error(printable(indented(line)))
 }
 
 /** Translates the restore that `conflux upgrade` prints after a conversion into a command of the deploy. @param {string} output */

@@ -1,8 +1,13 @@
 // The parts of `conflux deploy` that need no machine. `tools/operations` tests the rest.
 import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import os from 'node:os'
+import path from 'node:path'
 import { test } from 'node:test'
 import { parseEnv } from 'node:util'
 import { historyOf, releaseAt, upToDate, withDeploy } from '../deploy/history.js'
+import { Machine } from '../deploy/machine.js'
+import { switchContainer } from '../deploy/rollout.js'
 import { parseVariables } from '../deploy/variables.js'
 
 const parse = (text) => parseVariables(text, '.env')
@@ -66,4 +71,32 @@ test('the history is that of the machines with the last deploy', () => {
   assert.deepEqual(historyOf(machines).releases, ['three', 'four', 'two'])
   const releases = [99, 100, 299, 400, 401].map((time) => releaseAt(history, time))
   assert.deepEqual(releases, [undefined, 'one', 'two', 'four', 'two'])
+})
+
+test('the progress of an upgrade is shown while its command runs', { timeout: 60_000 }, async (t) => {
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-deploy-'))
+  const { PATH } = process.env
+  t.after(() => {
+    process.env.PATH = PATH
+    fs.rmSync(directory, { recursive: true })
+  })
+  // This stand-in for ssh ends only once its progress has been shown.
+  const progress = 'an upgrade is in progress: the new tables are being prepared by a'
+  const ssh = `#!/bin/sh
+[ "$1" != -G ] || exit 0
+printf 'a remark\\n${progress}\\n' >&2
+while [ -e "$0" ] && [ ! -e "$0.shown" ]; do sleep 0.05; done`
+  fs.writeFileSync(path.join(directory, 'ssh'), ssh, { mode: 0o755 })
+  process.env.PATH = `${directory}${path.delimiter}${PATH}`
+  /** @type {string[]} */
+  const shown = []
+  t.mock.method(console, 'log', () => {})
+  t.mock.method(console, 'error', (/** @type {string} */ line) => {
+    if (line.includes('still at work')) return
+    shown.push(line.trim())
+    fs.writeFileSync(path.join(directory, 'ssh.shown'), '')
+  })
+  const machine = new Machine({ id: 'a', ssh: '127.0.0.1', address: '127.0.0.1' }, directory)
+  await switchContainer(/** @type {any} */ ({ reachable: [] }), machine, 'one', {})
+  assert.deepEqual(shown, [progress])
 })
