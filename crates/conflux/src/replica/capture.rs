@@ -10,22 +10,11 @@ use conflux_core::sleep::AllRooms;
 use conflux_core::{Committed, Container, Index, Owed, RoomName, Store, Upgrade, on_copy};
 
 use crate::message::Source;
-use crate::replica::local::Local;
+use crate::replica::local::{LastUpgrade, Local};
 use crate::tables::{
     AppliedUpgrade, Capture, FollowedPages, PreviewError, RowSource, TablesOrigin, UntriedRooms, keeps_state,
     needs_preparation,
 };
-
-/// An upgrade clears the history. This keeps the parts that the writer needs, until its next pass.
-pub(super) struct LastUpgrade<C: Container> {
-    pub(super) before: AllRooms<C>,
-    pub(super) after: AllRooms<C>,
-    /// The number of the replacement of the state that the upgrade is.
-    pub(super) resets: u64,
-    /// The index after which `actions` begin.
-    pub(super) first: Index,
-    pub(super) actions: Vec<Committed<C>>,
-}
 
 /// Returns the rooms that actions of `container` have changed, put to sleep or loaded, with the indexes of the actions.
 fn touched_rooms<C: Container>(container: &C, actions: &[Committed<C>]) -> Vec<(Index, Option<RoomName>)> {

@@ -11,7 +11,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::hints;
 use conflux_core::level::SettledFiles;
 use conflux_core::payload::digest_foreign;
-use conflux_core::sleep::{ColdRows, LargeRoom, Sleeping};
+use conflux_core::sleep::{AllRooms, ColdRows, LargeRoom, Sleeping};
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Changes, Code, Committed, Container, Halt, History, Index, Owed, Store};
 use conflux_core::{CallNumber, Digest, Outcome, Payload, PayloadError, Upgrade, panics};
@@ -25,7 +25,6 @@ use crate::disk::history::ForgetHistoryError;
 use crate::message::{Checkpoint, Source};
 use crate::raft::{EntryResult, Install, Proposal, Replica, Saved};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
-use crate::replica::capture::LastUpgrade;
 use crate::replica::pending::PendingWork;
 use crate::replica::published::{Published, StateInfo};
 use crate::replica::recent_calls::RecentCalls;
@@ -84,6 +83,17 @@ pub(crate) struct Sample<C: Container> {
     asleep: u128,
     /// How often the replica's state had been replaced as a whole. A further replacement invalidates the sample.
     pub(crate) resets: u64,
+}
+
+/// An upgrade clears the history. This keeps the parts that the writer of the tables needs, until its next pass.
+pub(super) struct LastUpgrade<C: Container> {
+    pub(super) before: AllRooms<C>,
+    pub(super) after: AllRooms<C>,
+    /// The number of the replacement of the state that the upgrade is.
+    pub(super) resets: u64,
+    /// The index after which `actions` begin.
+    pub(super) first: Index,
+    pub(super) actions: Vec<Committed<C>>,
 }
 
 /// This node's replica: the committed state and its recent actions. Locks are taken in this order: `store`, `history`,

@@ -3,7 +3,7 @@
 //! A scan returns the same first rows as long as only rows beyond its bound change, so its statement has the same result.
 //! Only the first sorted column counts. All rows that tie with the last visited row are therefore within the bound.
 
-use crate::tables::reads::Cell;
+use crate::tables::cell::Cell;
 
 /// The first term in the order of a scan. Its column is declared to hold numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

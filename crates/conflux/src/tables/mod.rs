@@ -6,18 +6,21 @@
 #![cfg_attr(not(feature = "tables"), allow(dead_code))]
 
 mod bounds;
+mod cell;
 mod condition;
 mod conversion;
 mod copy;
 mod declaration_error;
 mod followed;
 mod format_level;
+mod locking;
 mod moment;
 mod next_tables;
 mod open_selects;
 mod overruns;
 mod parameters;
 mod preparation;
+mod preparer;
 mod reads;
 mod results;
 mod run;

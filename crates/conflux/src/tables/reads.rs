@@ -12,6 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use conflux_core::bugs::{self, Bug};
 
 use crate::tables::bounds::{ScanOrder, ScanPosition};
+use crate::tables::cell::Cell;
 
 /// The number of bits in a [`ReadKey`] for the position of its table.
 pub(super) const TABLE_BITS: u32 = 6;
@@ -30,14 +31,6 @@ pub(crate) type ColumnSet = u128;
 
 /// The position of the column `room`. Each read uses it, so that a new or removed row hits even a `count(*)`.
 pub(super) const ROOM_COLUMN: usize = 0;
-
-/// A value as `=` compares it. Values that SQLite finds equal are equal cells.
-#[derive(Clone, Copy)]
-pub(super) enum Cell<'a> {
-    Null,
-    Number(f64),
-    Bytes(&'a [u8]),
-}
 
 /// The condition that the column at a position has a value.
 pub(super) type Equality<'a> = (usize, Cell<'a>);

@@ -5,7 +5,7 @@ mod scanning;
 use std::any::Any;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conflux_core::{Index, panics};
@@ -17,6 +17,7 @@ use crate::base::{process, watch};
 use crate::tables::condition::Condition;
 use crate::tables::copy::{Copy, Pass, Selected, TableChanges};
 use crate::tables::followed::FollowedPages;
+use crate::tables::locking::lock;
 use crate::tables::moment::{TablesOrigin, Versions};
 use crate::tables::preparation::Preparations;
 use crate::tables::results::{BEHIND, SqlError, SqlRows, TableFault, TableFaultKind};
@@ -101,10 +102,6 @@ pub struct Tables {
     scans: AtomicU64,
     rebuilds: AtomicU64,
     pub(crate) preparations: Preparations,
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Tables {

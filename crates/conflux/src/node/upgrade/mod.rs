@@ -5,6 +5,7 @@
 
 mod level;
 mod obstacle;
+mod prepared_deploy;
 mod preparing;
 pub(crate) mod request;
 mod rollback_window;
@@ -37,7 +38,7 @@ use crate::node::mailbox::{Mailbox, ReadyUpgrade, UpgradeAnswer};
 use crate::node::membership::Membership;
 use crate::node::read::{ReadError, Reader};
 use crate::node::upgrade::obstacle::UpgradeObstacle;
-use crate::node::upgrade::preparing::PreparedDeploy;
+use crate::node::upgrade::prepared_deploy::PreparedDeploy;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::node::upgrade::running_trials::RunningTrials;
 use crate::raft::View;

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use crate::base::process;
 use crate::member::Member;
 use crate::message::Message;
+use crate::node::upgrade::prepared_deploy::PreparedDeploy;
 use crate::node::upgrade::request::{PreparationWanted, UpgradeWanted};
 use crate::node::upgrade::{LOAD_TIME, Offers, Upgrades};
 use crate::tables::UpgradeKey;
@@ -23,24 +24,6 @@ const ANSWER_TIME: Duration = Duration::from_millis(500);
 
 /// The leader continues without a member that has not answered this many requests in a row.
 const ATTEMPTS: usize = 2;
-
-/// A deploy keeps other deploys from preparing for this long after its last request.
-const TURN_TIME: Duration = Duration::from_secs(5);
-
-/// The deploy for which the members prepare. Each has one preparation, so two deploys would end each other's without end.
-#[derive(Clone, Copy)]
-pub(super) struct PreparedDeploy {
-    key: UpgradeKey,
-    asked_at: Instant,
-    /// Whether a member was still building then.
-    is_building: bool,
-}
-
-impl PreparedDeploy {
-    fn excludes(&self, key: UpgradeKey) -> bool {
-        self.key.since == key.since && self.key.to != key.to && self.asked_at.elapsed() < TURN_TIME
-    }
-}
 
 impl Upgrades {
     fn prepared(&self) -> MutexGuard<'_, Option<PreparedDeploy>> {

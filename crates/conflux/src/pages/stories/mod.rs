@@ -199,8 +199,9 @@ fn a_first_value_does_not_wait_for_all_open_selects() {
     stage.step_tables();
     stage.watch(ANNA, 2, "select", "b");
     // A slow turn ends its round.
-    stage.step_tables();
-    stage.step_tables();
+    for _ in 0..4 {
+        stage.step_tables();
+    }
     assert_eq!(stage.take(ANNA), "2=1");
     assert_eq!(stage.take(crowd.end - 1), NO_UPDATE);
 }

@@ -12,9 +12,10 @@ use tokio::time::{Instant, timeout};
 use crate::base::process;
 use crate::tables::condition::Condition;
 use crate::tables::copy::Copy;
+use crate::tables::locking::lock;
 use crate::tables::results::TableFault;
 use crate::tables::scan::{Mismatch, ScanExtent, ScanPosition, ScannedState};
-use crate::tables::shared::{OPERATOR_TIME, SqlLane, Tables, lock};
+use crate::tables::shared::{OPERATOR_TIME, SqlLane, Tables};
 use crate::tables::sqlite::Database;
 
 /// The scan works for at most this fraction of the time.

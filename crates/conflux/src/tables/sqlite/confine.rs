@@ -1,7 +1,7 @@
 //! Rewrites the SQL of a select of one room, so that the name of each table stands for the rows of that room.
 
 use crate::tables::schema::{Schema, TableSet, positions};
-use crate::tables::sqlite::planning::in_large_room;
+use crate::tables::sqlite::estimates::in_large_room;
 
 /// How a rewritten statement reads the rows of its room.
 #[derive(Clone, Copy)]

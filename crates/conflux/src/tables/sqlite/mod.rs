@@ -9,6 +9,7 @@ mod confined_plans;
 mod database;
 mod dates;
 mod decoy;
+mod estimates;
 mod functions;
 mod guard;
 mod layout;

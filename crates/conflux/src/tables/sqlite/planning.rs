@@ -11,26 +11,15 @@ use crate::tables::reads::ColumnSet;
 use crate::tables::schema::Schema;
 use crate::tables::sqlite::confine::{RoomRowsAccess, confined};
 use crate::tables::sqlite::database::Database;
+use crate::tables::sqlite::estimates::{COARSE_ROWS, TABLE_ROWS};
 use crate::tables::sqlite::layout::{column_set, index_name, names, stored_columns};
 use crate::tables::sqlite::recording_table::recording_name;
-
-/// SQLite assumes this many rows in a table without statistics.
-const TABLE_ROWS: usize = 1 << 20;
-
-/// The rows that share a value of a coarse column. With many more, SQLite would expect a join to make more lookups than a
-/// table has rows, and would first read that whole table into a Bloom filter, even for one page of the result.
-const COARSE_ROWS: usize = 10_000;
 
 /// Each further coarse column of an index divides the rows by this.
 const COARSE_DIVISOR: usize = 3;
 
 /// The set that has only the column `room`.
 const ROOM: ColumnSet = 1;
-
-/// Returns a condition on `room` for which SQLite expects as many rows as for a value of a coarse column.
-pub(super) fn in_large_room(condition: &str) -> String {
-    format!("likelihood({condition}, {})", COARSE_ROWS as f64 / TABLE_ROWS as f64)
-}
 
 /// A row of `sqlite_stat1`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

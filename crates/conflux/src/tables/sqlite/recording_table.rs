@@ -20,8 +20,9 @@ use rusqlite::vtab::{
 use rusqlite::{CachedStatement, Connection, Error, Result, ffi};
 
 use crate::tables::bounds::{ScanOrder, ScanPosition};
-use crate::tables::reads::{Cell, ColumnSet, Equality, LookupId};
-use crate::tables::sqlite::planning::in_large_room;
+use crate::tables::cell::Cell;
+use crate::tables::reads::{ColumnSet, Equality, LookupId};
+use crate::tables::sqlite::estimates::in_large_room;
 use crate::tables::sqlite::recorder::WitnessEnd;
 use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::values::{NAME_COLLATION, cell};

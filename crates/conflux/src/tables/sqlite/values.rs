@@ -5,7 +5,7 @@ use conflux_core::tables::Column;
 use rusqlite::types::{Value as SqlValue, ValueRef};
 use serde_json::Value;
 
-use crate::tables::reads::Cell;
+use crate::tables::cell::Cell;
 use crate::tables::schema::Integers;
 
 pub(super) const ROOM_DEFINITION: &str = "room TEXT";
