@@ -196,12 +196,12 @@ fn a_first_value_does_not_wait_for_all_open_selects() {
 
     stage.commit("b");
     stage.pass();
-    stage.step_tables();
     stage.watch(ANNA, 2, "select", "b");
+    stage.step_tables();
+    stage.pass();
     // A slow turn ends its round.
-    for _ in 0..4 {
-        stage.step_tables();
-    }
+    stage.step_tables();
+    stage.step_tables();
     assert_eq!(stage.take(ANNA), "2=1");
     assert_eq!(stage.take(crowd.end - 1), NO_UPDATE);
 }
