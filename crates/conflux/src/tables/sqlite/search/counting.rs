@@ -1,6 +1,7 @@
 //! Counts the words of a query in the texts of [candidates](super::candidates), with the same result as their rooms' tokens give.
 
 use std::collections::BTreeSet;
+use std::hint::select_unpredictable;
 use std::sync::Arc;
 
 use rusqlite::Result;
@@ -8,7 +9,7 @@ use rusqlite::types::ValueRef;
 
 use crate::tables::sqlite::search::index::{Frequency, IndexReader, SearchHits};
 use crate::tables::sqlite::search::query::Word;
-use crate::tables::sqlite::search::tokens::visit_tokens;
+use crate::tables::sqlite::search::tokens::{TOKEN_BYTES_MAX, visit_tokens};
 
 /// Splitting this many bytes of ASCII takes about as long as asking a room.
 const TEXT_BYTES_MAX: usize = 8 << 10;
@@ -19,7 +20,7 @@ const NON_ASCII_COST: usize = 16;
 /// Returns the text of a searched column, unless asking the row's room is faster than splitting that text.
 fn short_text(value: ValueRef<'_>) -> Option<&str> {
     let text = value.as_str_or_null().ok()?.unwrap_or_default();
-    let other_bytes = text.bytes().filter(|byte| !byte.is_ascii()).count();
+    let other_bytes = if text.is_ascii() { 0 } else { text.bytes().filter(|byte| !byte.is_ascii()).count() };
     (text.len() + other_bytes * NON_ASCII_COST <= TEXT_BYTES_MAX).then_some(text)
 }
 
@@ -27,7 +28,7 @@ fn short_text(value: ValueRef<'_>) -> Option<&str> {
 #[derive(Clone, Default)]
 struct ColumnTokens {
     /// A space follows each token.
-    joined: String,
+    joined: Vec<u8>,
     starts: Vec<usize>,
 }
 
@@ -41,18 +42,58 @@ impl ColumnTokens {
     }
 
     fn set(&mut self, text: &str) {
+        if text.is_ascii() {
+            self.set_ascii(text.as_bytes());
+            if !self.has_overlong_token() {
+                return;
+            }
+        }
+        self.set_any(text);
+    }
+
+    fn set_any(&mut self, text: &str) {
         self.joined.clear();
         self.starts.clear();
         visit_tokens(text, |token| {
             self.starts.push(self.joined.len());
-            self.joined.push_str(&token.text);
-            self.joined.push(' ');
+            self.joined.extend_from_slice(token.text.as_bytes());
+            self.joined.push(b' ');
         });
     }
 
+    /// Like [`set_any`](Self::set_any), but cuts no token. That function would take a quarter of a search's time.
+    ///
+    /// The end of a word cannot be predicted, so the loop has no branch for it: it always writes, and may then not advance.
+    fn set_ascii(&mut self, text: &[u8]) {
+        self.joined.resize(text.len() + 1, 0);
+        self.starts.resize(text.len() + 1, 0);
+        let (joined, starts) = (&mut self.joined[..], &mut self.starts[..]);
+        let mut length = 0;
+        let mut count = 0;
+        let mut is_in_word = false;
+        for byte in text {
+            let is_letter = byte.is_ascii_alphanumeric();
+            joined[length] = select_unpredictable(is_letter, byte.to_ascii_lowercase(), b' ');
+            starts[count] = length;
+            count += usize::from(is_letter & !is_in_word);
+            length += usize::from(is_letter | is_in_word);
+            is_in_word = is_letter;
+        }
+        joined[length] = b' ';
+        self.joined.truncate(length + usize::from(is_in_word));
+        self.starts.truncate(count);
+    }
+
+    fn has_overlong_token(&self) -> bool {
+        let ends = self.starts.iter().skip(1).copied().chain([self.joined.len()]);
+        self.starts.iter().zip(ends).any(|(start, end)| end - start > TOKEN_BYTES_MAX + 1)
+    }
+
     fn count(&self, pattern: &str) -> usize {
-        let joined = self.joined.as_bytes();
-        self.starts.iter().filter(|start| joined[**start..].starts_with(pattern.as_bytes())).count()
+        let pattern = pattern.as_bytes();
+        // The first byte rules out most tokens, without a call.
+        let is_match = |rest: &[u8]| rest.first() == pattern.first() && rest.starts_with(pattern);
+        self.starts.iter().filter(|start| is_match(&self.joined[**start..])).count()
     }
 }
 
@@ -125,5 +166,23 @@ impl IndexReader {
         let text = |name| format!(", iif(octet_length({name}) > {TEXT_BYTES_MAX}, 0, {name})");
         let texts = String::from_iter(self.searched_names.iter().map(text));
         format!(r#"select room{texts} from "_{}" where _row = ?"#, self.table)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ascii_texts_have_the_tokens_of_the_index() {
+        let all = String::from_iter((0..128).map(char::from));
+        let long = [0, 1].map(|more| format!("a {}", "X".repeat(TOKEN_BYTES_MAX + more)));
+        let mut tokens = ColumnTokens::default();
+        for text in ["", "-", "a", " Red,  BIKE_2 ", &all, &long[0], &long[1], "it's 3.5"] {
+            let mut expected = ColumnTokens::default();
+            expected.set_any(text);
+            tokens.set(text);
+            assert_eq!((&tokens.joined, &tokens.starts), (&expected.joined, &expected.starts), "{text:?}");
+        }
     }
 }

@@ -16,7 +16,7 @@ use icu_properties::props::{DefaultIgnorableCodePoint, GeneralCategory, GeneralC
 use icu_properties::{CodePointMapData, CodePointSetData};
 
 /// A longer word is cut to this size. FTS5 would otherwise cut it in the index, but not in a query.
-const TOKEN_BYTES_MAX: usize = 256;
+pub(super) const TOKEN_BYTES_MAX: usize = 256;
 
 /// The scripts whose letters are indexed as pairs. Korean has spaces, but joins particles to its words.
 const PAIRED_SCRIPTS: [Script; 8] = [
