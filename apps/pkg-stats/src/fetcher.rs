@@ -74,9 +74,9 @@ enum Brought {
 /// Returns whether the known data must stay, although the server now answers `found`.
 ///
 /// A package can be removed, and counts can be corrected. A denial is therefore believed when it has lasted.
-fn is_doubtful(entry: &Entry, found: &Found, now: Moment) -> bool {
+fn is_doubtful(key: &Key, entry: &Entry, found: &Found, now: Moment) -> bool {
     let is_denial = entry.found.as_ref().is_some_and(|known| found.denies(known));
-    let doubt = Duration::from_hours(if matches!(found, Found::Downloads(_)) { 14 * 24 } else { 24 });
+    let doubt = Duration::from_hours(if key.is_downloads() { 14 * 24 } else { 24 });
     let has_lasted = entry.denied_since_ms.is_some_and(|since_ms| since_ms + milliseconds(doubt) < now.time_ms);
     is_denial && !has_lasted
 }
@@ -275,7 +275,7 @@ impl Fetcher {
             Ok(Brought::Found(found)) => {
                 let state = self.node.state();
                 let (doubted, kept): (Vec<_>, Vec<_>) = found.into_iter().partition(|(key, found)| {
-                    state.cache.get(key).is_some_and(|entry| is_doubtful(entry, found, self.now()))
+                    state.cache.get(key).is_some_and(|entry| is_doubtful(key, entry, found, self.now()))
                 });
                 calls.push(Method::Keep {
                     claim,
