@@ -126,8 +126,16 @@ pub mod sleep {
 #[doc(hidden)]
 pub mod tables {
     pub use crate::api::sql_parts::{Switches, UnknownChoice};
-    pub use crate::api::table_rows::{Entries, Replacement, Replacements, Row, replacements};
-    pub use crate::api::tables::{Column, Declared};
+    pub use crate::api::table_rows::{Entries, Replacement, Replacements, Row, replacements, set_room_ids};
+    pub use crate::api::tables::{Column, Declared, UniqueColumns};
+}
+
+/// The parts of lookups that nodes and runtimes share.
+#[doc(hidden)]
+pub mod lookups {
+    pub use crate::api::lookup::{COUNT_ROWS_MAX, FIND_ROWS_MAX, IndexScan, LookupMistake, ValueRange};
+    pub use crate::api::table_reader::{AwakeRooms, FoundRow, LookupError, Seeker, TableReader, with_reader};
+    pub use crate::api::unique::{UniqueRule, broken_rule};
 }
 
 pub use after::After;
@@ -138,6 +146,7 @@ pub use api::container::{BatchContext, Call, Container, Decided, Decision, Failu
 #[doc(hidden)]
 pub use api::effects::{AttemptCount, Bookmark, Effect, InvalidEffect, Listing};
 pub use api::effects::{EffectOutcome, Effects};
+pub use api::lookup::Lookup;
 pub use api::reject::{Never, Reject};
 pub use api::room_access::RoomAccess;
 pub use api::room_kind::RoomKind;

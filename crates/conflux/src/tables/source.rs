@@ -4,9 +4,8 @@ use std::any::Any;
 use std::sync::Arc;
 
 use conflux_core::sleep::{AllRooms, Sleeping, Sweep, converted, state_of};
-use conflux_core::tables::Replacement;
-use conflux_core::{ColumnType, Container, Digest, Failure, Index, RoomError, RoomName, Select, Table, panics};
-use serde_json::Value;
+use conflux_core::tables::{Replacement, set_room_ids};
+use conflux_core::{Container, Digest, Failure, Index, RoomError, RoomName, Select, Table, panics};
 use smol_str::SmolStr;
 
 use crate::tables::schema::{Schema, positions};
@@ -105,22 +104,10 @@ pub(super) fn rows_in<C: Container>(
     let rows = rows.flatten()?;
     let mut found = Vec::new();
     for ((room, nth), mut replacements) in places.zip(rows) {
-        set_room_ids(tables[nth], room, &mut replacements);
+        set_room_ids(tables[nth], room_text(room), &mut replacements);
         found.push((room.clone(), nth, replacements));
     }
     Ok(found)
-}
-
-/// Fills in the columns of the type `roomId`, whatever the container has returned for them.
-fn set_room_ids(table: &Table, room: &Room, replacements: &mut [Replacement]) {
-    let id = room_text(room).split_once('/').map(|(_, id)| id);
-    for (_, values) in replacements.iter_mut().flat_map(|replacement| &mut replacement.rows) {
-        for (value, (_, column_type)) in values.iter_mut().zip(&table.fields) {
-            if *column_type == ColumnType::RoomId {
-                *value = id.map_or(Value::Null, Value::from);
-            }
-        }
-    }
 }
 
 /// Like [`rows_in`], for all tables of one room. The positions are those of the schema.

@@ -12,6 +12,7 @@ use crate::api::calls::Submission;
 pub use crate::api::calls::{BatchContext, Call, Decision, Reduction};
 use crate::api::effects::{Bookmark, Effects, Listing};
 use crate::api::room_access::RoomAccess;
+use crate::api::table_reader::AwakeRooms;
 use crate::api::table_rows::{Replacements, replacements};
 use crate::api::tables::Table;
 use crate::api::users::Users;
@@ -460,6 +461,10 @@ pub trait Runtime<C: Container>: Agendas<C::State, C::Method> {
         rooms: &[Option<RoomName>],
         tables: &[&Table],
     ) -> Replacements;
+
+    /// Returns the rooms of a state as its lookups pass them to a [reader](crate::lookups::TableReader), in constant time. Returns
+    /// `None` if the container makes no lookups.
+    fn awake_rooms(&self, state: &C::State) -> Option<Arc<dyn AwakeRooms>>;
 }
 
 /// The [`Runtime`] of a container.
@@ -584,6 +589,10 @@ impl<C: Container> Runtime<C> for Derived<'_, C> {
             found.extend(tables.iter().map(|table| replacements(table, None, &json)));
         }
         Ok(found)
+    }
+
+    fn awake_rooms(&self, _: &C::State) -> Option<Arc<dyn AwakeRooms>> {
+        None
     }
 }
 

@@ -9,6 +9,7 @@ pub mod conversion;
 pub(crate) mod effects;
 pub mod hints;
 pub(crate) mod live_view;
+pub(crate) mod lookup;
 pub(crate) mod reach;
 #[doc(hidden)]
 pub mod reason;
@@ -20,8 +21,10 @@ pub mod runtime;
 pub mod shared;
 pub(crate) mod signals;
 pub(crate) mod sql_parts;
+pub(crate) mod table_reader;
 pub(crate) mod table_rows;
 pub(crate) mod tables;
+pub(crate) mod unique;
 pub(crate) mod users;
 pub(crate) mod viewer;
 pub mod wake;

@@ -93,6 +93,18 @@ pub fn replacements<E: Entries>(table: &Table, earlier: Option<&E>, state: &E) -
     walk.found
 }
 
+/// Fills in the columns of the type `roomId`, whatever the container has returned for them.
+pub fn set_room_ids(table: &Table, room: &str, replacements: &mut [Replacement]) {
+    let id = room.split_once('/').map(|(_, id)| id);
+    for (_, values) in replacements.iter_mut().flat_map(|replacement| &mut replacement.rows) {
+        for (value, (_, column_type)) in values.iter_mut().zip(&table.fields) {
+            if *column_type == ColumnType::RoomId {
+                *value = id.map_or(Value::Null, Value::from);
+            }
+        }
+    }
+}
+
 /// The state of a walk along a table's path, which collects the replacements of its rows.
 struct RowWalk<'a> {
     table: &'a Table,

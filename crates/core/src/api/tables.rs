@@ -4,6 +4,7 @@ use serde_json::{Map, Value};
 use smol_str::SmolStr;
 
 use crate::api::sql_parts::{SqlPart, SqlPartsError, Switches, parse_part};
+use crate::base::room::RoomName;
 
 /// The type of a [`Table`]'s column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,11 +81,24 @@ pub struct Table {
     pub fields: Vec<Column>,
     /// The columns of each index.
     pub indexes: Vec<Vec<String>>,
+    /// The columns whose values no two rows share. Each entry also has an index.
+    pub unique: Vec<UniqueColumns>,
     /// The columns whose words can be searched.
     pub searched: Vec<String>,
     /// Whether a container in JavaScript has declared the table. Its numbers cannot hold every integer of SQLite.
     #[doc(hidden)]
     pub is_from_javascript: bool,
+}
+
+/// Columns in which no two rows of a [`Table`] have the same values.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct UniqueColumns {
+    /// Their names.
+    pub columns: Vec<String>,
+    /// The message that rejects a call which would add a duplicate.
+    pub message: String,
 }
 
 fn strings<S: Into<String>>(items: impl IntoIterator<Item = S>) -> Vec<String> {
@@ -106,6 +120,7 @@ impl Table {
             keys,
             fields: Default::default(),
             indexes: Default::default(),
+            unique: Default::default(),
             searched: Default::default(),
             is_from_javascript: false,
         }
@@ -129,6 +144,18 @@ impl Table {
         self
     }
 
+    /// Keeps any two rows, of all rooms, from having the same values in these columns, and adds their index. A call that would
+    /// add a duplicate changes nothing, and ends with `message`. A row with `null` in one of the columns never conflicts.
+    #[must_use]
+    pub fn unique<S: Into<String>>(mut self, columns: impl IntoIterator<Item = S>, message: &str) -> Table {
+        let columns = strings(columns);
+        if !self.indexes.contains(&columns) {
+            self.indexes.push(columns.clone());
+        }
+        self.unique.push(UniqueColumns { columns, message: message.into() });
+        self
+    }
+
     /// Makes the words of text columns searchable, in a further table whose name ends in `_text`.
     #[must_use]
     pub fn search<S: Into<String>>(mut self, columns: impl IntoIterator<Item = S>) -> Table {
@@ -141,6 +168,35 @@ impl Table {
     #[must_use]
     pub fn of_kind(self, kind: Option<&str>) -> Table {
         Table { kind: kind.filter(|kind| !kind.is_empty()).map(Into::into), ..self }
+    }
+
+    /// Returns whether a room is of the kind that has the rows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_rows_of(&self, room: &RoomName) -> bool {
+        self.kind.as_ref().is_none_or(|kind| room.kind() == kind)
+    }
+
+    /// Returns `room`, the keys and the fields.
+    #[doc(hidden)]
+    pub fn column_names(&self) -> impl Iterator<Item = &str> {
+        ["room"].into_iter().chain(self.keys.iter().chain(&self.fields).map(|(name, _)| name.as_str()))
+    }
+
+    /// Returns the columns by which an index orders the rows, each with whether it descends. `room` and the keys follow the
+    /// declared columns, so no two rows are equal in that order.
+    #[doc(hidden)]
+    pub fn order_of<'a>(&'a self, index: &'a [String]) -> impl Iterator<Item = (&'a str, bool)> {
+        let declared = index.iter().map(|column| match column.strip_suffix(" desc") {
+            Some(name) => (name, true),
+            None => (column.as_str(), false),
+        });
+        let is_declared = {
+            let declared = declared.clone();
+            move |name: &str| declared.clone().any(|(column, _)| column == name)
+        };
+        let ties = self.column_names().take(1 + self.keys.len()).filter(move |name| !is_declared(name));
+        declared.chain(ties.map(|name| (name, false)))
     }
 }
 
@@ -301,7 +357,7 @@ fn check_fields(declaration: &Value, known: &'static [&'static str]) -> Result<(
 }
 
 fn parse_table(name: &str, declaration: &Value) -> Result<Table, DeclarationError> {
-    check_fields(declaration, &["from", "columns", "indexes", "search"])?;
+    check_fields(declaration, &["from", "columns", "indexes", "unique", "search"])?;
     let wrong = |option: &'static str, form: &'static str| DeclarationError::WrongForm {
         option,
         given: declaration[option].clone(),
@@ -323,12 +379,15 @@ fn parse_table(name: &str, declaration: &Value) -> Result<Table, DeclarationErro
         .map_err(|_| wrong("indexes", "a list of lists of columns, such as [['assignee', 'status']]"))?;
     let searched: Option<_> = crate::base::plain_json::from_value(declaration["search"].clone())
         .map_err(|_| wrong("search", "a list of columns, such as ['title']"))?;
-    Ok(Table {
-        indexes: indexes.unwrap_or_default(),
-        searched: searched.unwrap_or_default(),
-        is_from_javascript: true,
-        ..table
-    })
+    let unique: Option<Vec<UniqueColumns>> = crate::base::plain_json::from_value(declaration["unique"].clone())
+        .map_err(|_| wrong("unique", "a list such as [{ columns: ['handle'], message: 'That handle is taken.' }]"))?;
+    table.indexes = indexes.unwrap_or_default();
+    table.searched = searched.unwrap_or_default();
+    table.is_from_javascript = true;
+    for UniqueColumns { columns, message } in unique.unwrap_or_default() {
+        table = table.unique(columns, &message);
+    }
+    Ok(table)
 }
 
 /// Stands for a function in the JSON of declarations, as in `exports.js`.

@@ -249,6 +249,10 @@ macro_rules! forward_runtime {
             ) -> $crate::wrapper::Replacements {
                 $inner(self).runtime().rows(earlier, state, rooms, tables)
             }
+
+            fn awake_rooms(&self, state: &$C::State) -> Option<::std::sync::Arc<dyn $crate::lookups::AwakeRooms>> {
+                $inner(self).runtime().awake_rooms(state)
+            }
         }
     };
 }

@@ -257,11 +257,57 @@ pub enum Bug {
     ExhaustedScanHasBound,
     /// The trial of an upgrade reports every table as unchanged.
     TrialOverlooksRows,
+    /// A lookup reads only the pinned copy.
+    NoOverlay,
+    /// Only the first lookup of a batch brings the overlay to its call's state.
+    LookupMissesOwnBatch,
+    /// The overlay keeps the rows of a room that a discarded run has created.
+    DiscardedRunStaysInOverlay,
+    /// The overlay stays although the rows under it have moved to a later state.
+    CopyIsNotPinned,
+    /// The overlay drops the rows of a room that has gone to sleep.
+    SleepIsRemoval,
+    /// The overlay overlooks a room that has woken, changed and slept between two lookups.
+    OverlayMissesTransitions,
+    /// A new pinned copy overlooks the rooms that have slept since its index.
+    NewPinForgetsTransitions,
+    /// A lookup applies its limit before it hides the rows that the overlay replaces.
+    LimitBeforeHiding,
+    /// The order of a lookup ends with the room, so it depends on which rows are in the overlay.
+    OrderLacksKeys,
+    /// A lookup reads a table that is still being built.
+    HalfBuiltTableIsSearched,
+    /// A lookup reads a copy from before the fork's last upgrade.
+    PinOfEarlierCode,
+    /// Unique values are checked after each part of an action, so a swap is refused.
+    UniqueAfterEachPart,
+    /// Unique values are checked only in the room of the call.
+    UniqueSkipsQueued,
+    /// The trial of an upgrade does not collect the unique values of sleeping rooms.
+    UniqueTrialSkipsSleepers,
+    /// A room that a trial converts again keeps the unique values of its first conversion.
+    UniqueTrialKeepsOldValues,
+    /// An import does not check its unique values.
+    ImportSkipsUnique,
+    /// A lookup runs while an import holds rooms of its table's kind.
+    LookupPassesImport,
+    /// A job advances its cursor although the step's mutation is not in the same action.
+    CursorInAnotherAction,
+    /// A job skips as many matching rooms as it has visited, instead of continuing after the last one.
+    CursorIsACount,
+    /// A job repeats a step whose mutation has rejected.
+    RejectionBlocksJob,
+    /// A job repeats a step whose mutation has failed, instead of setting its room aside.
+    FailureBlocksJob,
+    /// A job never returns to a room that it has set aside.
+    FailedRoomIsSkipped,
+    /// A further mutation in a room gets the state from before the call.
+    SecondAlsoSeesOldState,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 122] = [
+    pub const ALL: [Bug; 145] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -384,6 +430,29 @@ impl Bug {
         Bug::FirstBoundStays,
         Bug::ExhaustedScanHasBound,
         Bug::TrialOverlooksRows,
+        Bug::NoOverlay,
+        Bug::LookupMissesOwnBatch,
+        Bug::DiscardedRunStaysInOverlay,
+        Bug::CopyIsNotPinned,
+        Bug::SleepIsRemoval,
+        Bug::OverlayMissesTransitions,
+        Bug::NewPinForgetsTransitions,
+        Bug::LimitBeforeHiding,
+        Bug::OrderLacksKeys,
+        Bug::HalfBuiltTableIsSearched,
+        Bug::PinOfEarlierCode,
+        Bug::UniqueAfterEachPart,
+        Bug::UniqueSkipsQueued,
+        Bug::UniqueTrialSkipsSleepers,
+        Bug::UniqueTrialKeepsOldValues,
+        Bug::ImportSkipsUnique,
+        Bug::LookupPassesImport,
+        Bug::CursorInAnotherAction,
+        Bug::CursorIsACount,
+        Bug::RejectionBlocksJob,
+        Bug::FailureBlocksJob,
+        Bug::FailedRoomIsSkipped,
+        Bug::SecondAlsoSeesOldState,
     ];
 }
 
