@@ -16,6 +16,7 @@ use crate::api::container::{
 use crate::api::effects::{Bookmark, Effects};
 use crate::api::hints;
 use crate::api::room_access::RoomAccess;
+use crate::api::table_reader::AwakeRooms;
 use crate::api::table_rows::Replacements;
 use crate::api::tables::Table;
 use crate::api::users::Users;
@@ -430,6 +431,11 @@ impl<Old: Container, New: Container> Runtime<Self> for After<Old, New> {
             }
         }
     }
+
+    /// Only the `Rooms` around this container make lookups.
+    fn awake_rooms(&self, _: &Converted<Old::State, New::State>) -> Option<Arc<dyn AwakeRooms>> {
+        None
+    }
 }
 
 #[deny(clippy::missing_trait_methods)]
@@ -540,6 +546,14 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
 
     fn can_reduce(&self, _: &Self::Action) -> bool {
         true
+    }
+
+    fn rejection_with(&self, message: &str) -> Option<New::Rejection> {
+        if !self.runs_old {
+            return self.new.rejection_with(message);
+        }
+        // Nodes that have only the earlier version must be able to read the rejection.
+        kept(&self.old.rejection_with(message)?, "rejection").ok()
     }
 
     fn parameters(&self) -> std::collections::BTreeMap<String, Vec<Option<String>>> {

@@ -1,6 +1,7 @@
 //! The `Container` trait, with which users define an initial state, methods and a reducer, and its internal
 //! counterpart `Runtime`.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 use std::io::{Read, Write};
@@ -11,10 +12,12 @@ use crate::api::agenda::{Agenda, Agendas, Presence};
 use crate::api::calls::Submission;
 pub use crate::api::calls::{BatchContext, Call, Decision, Reduction};
 use crate::api::effects::{Bookmark, Effects, Listing};
+use crate::api::reject::Reject;
 use crate::api::room_access::RoomAccess;
-use crate::api::table_reader::AwakeRooms;
+use crate::api::table_reader::{AwakeRooms, LookupError};
 use crate::api::table_rows::{Replacements, replacements};
 use crate::api::tables::Table;
+use crate::api::unique_check::UniqueCheck;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::bugs::{self, Bug};
@@ -41,7 +44,7 @@ use crate::value::payload::Payload;
 /// | work outside the cluster | [`effects`](Self::effects) |
 /// | access for users | [`users`](Self::users), [`presence`](Self::presence) |
 /// | [rooms](crate::Rooms) | [`ended`](Self::ended), [`rooms`](Self::rooms) |
-/// | SQL over all rooms | [`tables`](Self::tables) |
+/// | SQL, lookups and unique values over all rooms | [`tables`](Self::tables) |
 /// | testing | [`invariant`](Self::invariant), [`sample`](Self::sample) |
 /// | new versions | [`version`](Self::version), [`migrate`](Self::migrate) |
 /// | calls by name | [`methods`](Self::methods), [`method`](Self::method) |
@@ -161,9 +164,9 @@ pub trait Container: Send + Sync + 'static {
         None
     }
 
-    /// Returns the parts of the state that each node copies into SQLite, for [selects](Users::select) and for an operator's
-    /// SQL. The result must always be the same. A node needs the Cargo feature `tables` of `conflux`.
-    /// `docs/rust/tables.md` has an example.
+    /// Returns the parts of the state that each node copies into SQLite, for [selects](Users::select), for
+    /// [lookups](Context::find) and for an operator's SQL. The result must always be the same. A node needs the Cargo feature
+    /// `tables` of `conflux`. `docs/rust/tables.md` has an example.
     fn tables(&self) -> Vec<Table> {
         Vec::new()
     }
@@ -366,6 +369,14 @@ pub trait Container: Send + Sync + 'static {
     fn can_reduce(&self, action: &Self::Action) -> bool {
         let _ = action;
         true
+    }
+
+    /// Returns the rejection with a message, or `None` if the rejection type of the running version cannot carry one.
+    #[doc(hidden)]
+    fn rejection_with(&self, message: &str) -> Option<Self::Rejection> {
+        let candidates: [Box<dyn Any>; 2] = [Box::new(Reject::new(message)), Box::new(message.to_owned())];
+        let rejection = candidates.into_iter().find_map(|candidate| candidate.downcast::<Self::Rejection>().ok())?;
+        Some(*rejection)
     }
 
     /// Returns the operations that only a node needs. By default they are derived from the methods above.
@@ -591,8 +602,8 @@ impl<C: Container> Runtime<C> for Derived<'_, C> {
         Ok(found)
     }
 
-    fn awake_rooms(&self, _: &C::State) -> Option<Arc<dyn AwakeRooms>> {
-        None
+    fn awake_rooms(&self, state: &C::State) -> Option<Arc<dyn AwakeRooms>> {
+        self.0.rooms()?.rooms_for_lookups(state)
     }
 }
 
@@ -610,6 +621,7 @@ pub(crate) fn decide_each<C: Container>(
     let mut bytes = Vec::new();
     let mut written = 0;
     let is_timed = laps::is_timed();
+    let unique = container.rooms().and_then(UniqueCheck::of);
     for (nth, Submission { method, origin, requester }) in calls.enumerate() {
         bytes.clear();
         let decide = || -> Result<Decision<C::Action, C::Rejection>, Failure> {
@@ -634,9 +646,18 @@ pub(crate) fn decide_each<C: Container>(
             let write = || check_written(&action, "action", &mut bytes).and_then(|()| read_back(&bytes));
             let action = panics::caught("writing the action", write).flatten()?;
             let context = batch.reducing(nth, index.next(), &origin);
+            let before = unique.as_ref().and_then(|check| check.copy_before(state, &action));
             let reduced = panics::caught("the reducer", || container.reduce(state, &action, &context));
             decided.damaged = reduced.is_err();
             reduced?;
+            if let Some(check) = &unique
+                && let Some(before) = before
+                && let Some(broken) = check.broken_by(&action, nth, &before, state).transpose()
+            {
+                *state = before;
+                let rule = broken.map_err(LookupError::into_failure)?;
+                return refuse_duplicate(container, &rule.unique.message);
+            }
             index = index.next();
             Ok(Decision::Action(action))
         };
@@ -651,6 +672,15 @@ pub(crate) fn decide_each<C: Container>(
         }
     }
     decided
+}
+
+/// Ends a call that would add a duplicate.
+#[cold]
+fn refuse_duplicate<C: Container>(container: &C, message: &str) -> Result<Decision<C::Action, C::Rejection>, Failure> {
+    match container.rejection_with(message) {
+        Some(rejection) => Ok(Decision::Rejected(rejection)),
+        None => Err(Failure { message: message.into(), at: None }),
+    }
 }
 
 /// Applies one action at a time.

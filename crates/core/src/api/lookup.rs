@@ -37,6 +37,7 @@ pub type ValueRange = (Bound<Value>, Bound<Value>);
 const UNBOUNDED: ValueRange = (Bound::Unbounded, Bound::Unbounded);
 
 /// A mistake in a [`Lookup`].
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum LookupMistake {
     /// The container does not declare the table.
@@ -130,6 +131,10 @@ impl Lookup {
     #[must_use]
     pub fn limit(self, rows: usize) -> Lookup {
         Lookup { limit: Some(rows), ..self }
+    }
+
+    pub(crate) fn table(&self) -> &str {
+        &self.table
     }
 
     /// Reads the arguments of a script's `find`, `count` or `each`. `options` may be `null`.

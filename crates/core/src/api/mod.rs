@@ -25,6 +25,7 @@ pub(crate) mod table_reader;
 pub(crate) mod table_rows;
 pub(crate) mod tables;
 pub(crate) mod unique;
+pub(crate) mod unique_check;
 pub(crate) mod users;
 pub(crate) mod viewer;
 pub mod wake;

@@ -1,10 +1,17 @@
-//! Lets a Rust method or view read other rooms, and a method call them.
+//! Lets a Rust method or view read other rooms, and a method call and search them.
 
 use std::any::{Any, type_name};
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::panic::resume_unwind;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use serde::de::DeserializeOwned;
+
+use crate::api::lookup::Lookup;
+use crate::api::table_reader::{LookupError, Seeker};
+use crate::api::tables::Table;
 use crate::base::context::Context;
+use crate::base::plain_json;
 use crate::base::reach::{self, OtherRooms, Reach, ReachError};
 use crate::base::room::RoomName;
 use crate::value::payload::{Payload, encode_foreign};
@@ -38,6 +45,60 @@ impl<'a> Context<'a> {
             panic!("also({room:?}): {why}");
         }
     }
+
+    /// Returns the matching rows of a [table](crate::Container::tables), from all rooms and in the order of the index. Each
+    /// row is read as a `T` from an object with `room` and all columns. The rows are those of the state before this call.
+    /// No permission is checked. `docs/rust/tables.md` has an example.
+    ///
+    /// # Panics
+    /// Panics outside a method of [`Rooms`](crate::Rooms) that a node runs, if no index fits the lookup, if more than 1,000
+    /// rows match a lookup without a limit, or if a row is not a `T`. That fails the call.
+    #[must_use]
+    #[track_caller]
+    pub fn find<T: DeserializeOwned>(&self, lookup: &Lookup) -> Vec<T> {
+        let rows = self.look_up("find", lookup, Seeker::find);
+        let rows: Result<Vec<T>, _> = rows.into_iter().map(|row| plain_json::from_value::<T>(row.into())).collect();
+        match rows {
+            Ok(rows) => rows,
+            Err(why) => panic!("find({:?}): a row is not a `{}`: {why}", lookup.table(), type_name::<T>()),
+        }
+    }
+
+    /// Like [`find`](Self::find), but returns the number of the rows.
+    ///
+    /// # Panics
+    /// Panics as `find` does, but only above 10,000 rows.
+    #[must_use]
+    #[track_caller]
+    pub fn count(&self, lookup: &Lookup) -> usize {
+        self.look_up("count", lookup, Seeker::count)
+    }
+
+    #[track_caller]
+    fn look_up<T>(
+        &self,
+        name: &str,
+        lookup: &Lookup,
+        run: fn(&Seeker, &[Table], &Lookup) -> Result<T, LookupError>,
+    ) -> T {
+        let table = lookup.table();
+        let search = self.others.and_then(|others| others.search()?.downcast::<Search>().ok());
+        let Some(search) = search else {
+            panic!("{name}({table:?}): only the methods of `Rooms` or `Kinds` can search tables");
+        };
+        match run(&search.seeker, &search.tables, lookup) {
+            Ok(found) => found,
+            // The call will run again, so the panic hook must not report a bug.
+            Err(why @ LookupError::NotReady { .. }) => resume_unwind(Box::new(why.into_failure())),
+            Err(why) => panic!("{name}({table:?}): {why}"),
+        }
+    }
+}
+
+/// The inputs of a method's lookups.
+pub(crate) struct Search {
+    pub(crate) seeker: Seeker,
+    pub(crate) tables: Arc<[Table]>,
 }
 
 #[track_caller]
@@ -59,6 +120,8 @@ pub(crate) struct Others<'a, S> {
     find: Find<S>,
     /// The position of a call in its batch. `None` for a view.
     nth: Option<usize>,
+    /// Runs only for a lookup, so that other calls do not pay for it. `None` for a view.
+    pub(crate) search: Option<&'a (dyn Fn() -> Search + Sync)>,
     progress: Mutex<ReachProgress>,
 }
 
@@ -72,7 +135,7 @@ struct ReachProgress {
 impl<'a, S> Others<'a, S> {
     pub(crate) fn new(states: &'a S, find: Find<S>, own: Option<&RoomName>, nth: Option<usize>) -> Self {
         let progress = Mutex::new(ReachProgress { reach: own.map(Reach::new), queue: VecDeque::new() });
-        Others { states, find, nth, progress }
+        Others { states, find, nth, search: None, progress }
     }
 
     fn progress(&self) -> MutexGuard<'_, ReachProgress> {
@@ -108,5 +171,10 @@ impl<S: Sync> OtherRooms for Others<'_, S> {
         let (room, _) = self.add(room, true)?;
         self.progress().queue.push_back((room, method));
         Ok(())
+    }
+
+    fn search(&self) -> Option<Box<dyn Any>> {
+        let search = self.search?;
+        Some(Box::new(search()))
     }
 }

@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use crate::api::agenda::Agendas;
 use crate::api::room_kind::RoomKind;
+use crate::api::table_reader::AwakeRooms;
+use crate::api::unique::UniqueRule;
 use crate::base::failure::Failure;
 use crate::base::json_size::{JsonSize, SCRIPT_DEPTH_MAX};
 use crate::base::payload_error::PayloadError;
@@ -201,6 +203,20 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     /// Returns the argument of [`transition`](Self::transition), if that function made the action.
     #[doc(hidden)]
     fn transition_of<'a>(&self, action: &'a A) -> Option<&'a Transition>;
+
+    /// Returns the unique columns of Rust rooms. They pass through this trait, so that an application's wrapper checks them,
+    /// too. A runtime that decides whole batches checks its own.
+    #[doc(hidden)]
+    fn unique_rules(&self) -> &[UniqueRule] {
+        &[]
+    }
+
+    /// Like `Runtime::awake_rooms`, for Rust rooms inside an application's wrapper.
+    #[doc(hidden)]
+    fn rooms_for_lookups(&self, state: &S) -> Option<Arc<dyn AwakeRooms>> {
+        let _ = state;
+        None
+    }
 }
 
 /// Returns whether an action only puts a room to sleep or loads it, and so leaves the room's own state unchanged.

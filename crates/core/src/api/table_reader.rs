@@ -58,6 +58,7 @@ impl dyn AwakeRooms {
 }
 
 /// The reason why a lookup has no result.
+#[doc(hidden)]
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LookupError {
     /// The lookup is wrong.
@@ -75,6 +76,17 @@ pub enum LookupError {
     /// The reader refuses the lookup, or has failed.
     #[error(transparent)]
     Failed(#[from] Failure),
+}
+
+impl LookupError {
+    /// Returns the failure of the call that has made the lookup.
+    #[must_use]
+    pub fn into_failure(self) -> Failure {
+        match self {
+            LookupError::Failed(failure) => failure,
+            other => Failure { message: other.to_string(), at: None },
+        }
+    }
 }
 
 /// Answers lookups with the rows that a call's state and the sleeping rooms have.

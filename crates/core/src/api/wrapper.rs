@@ -77,6 +77,10 @@ macro_rules! forward_container {
             $inner(self).can_reduce(action)
         }
 
+        fn rejection_with(&self, message: &str) -> Option<Self::Rejection> {
+            $inner(self).rejection_with(message)
+        }
+
         fn migrates(&self) -> bool {
             $crate::hints::migrates($inner(self))
         }

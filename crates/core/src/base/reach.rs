@@ -102,6 +102,9 @@ pub(crate) trait OtherRooms: Sync {
 
     /// Queues an encoded method.
     fn also(&self, room: &str, method: Vec<u8>) -> Result<(), ReachError>;
+
+    /// Returns the `Search` of a method, whose type this folder cannot name. A view has none.
+    fn search(&self) -> Option<Box<dyn Any>>;
 }
 
 impl fmt::Debug for dyn OtherRooms + '_ {

@@ -13,6 +13,7 @@ use crate::api::calls::Submission;
 use crate::api::container::{BatchContext, Container, Decided, Derived, Judgement, Runtime, RuntimeRef, decide_each};
 use crate::api::effects::Bookmark;
 use crate::api::room_kind::{self, RoomKind};
+use crate::api::table_reader::AwakeRooms;
 use crate::api::table_rows::Replacements;
 use crate::api::tables::Table;
 use crate::api::users::Users;
@@ -237,6 +238,10 @@ impl<R: Payload + Debug + Display> Runtime<Self> for KindSet<R> {
         tables: &[&Table],
     ) -> Replacements {
         Derived(self).rows(None, state, rooms, tables)
+    }
+
+    fn awake_rooms(&self, _: &KindState) -> Option<Arc<dyn AwakeRooms>> {
+        None
     }
 }
 

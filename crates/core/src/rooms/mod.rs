@@ -1,5 +1,6 @@
 //! Rooms: many independent states of one container, in one log.
 
+mod awake;
 mod by_name;
 mod encoded;
 mod erased;
@@ -21,11 +22,13 @@ use crate::api::container::{
 };
 use crate::api::effects::{Bookmark, Effects};
 use crate::api::hints;
-use crate::api::reach::Others;
+use crate::api::reach::{Others, Search};
 use crate::api::room_access::{NEEDS_ROOM, RoomAccess};
 use crate::api::room_kind::{self, RoomKind};
+use crate::api::table_reader::{AwakeRooms, Seeker};
 use crate::api::table_rows::Replacements;
 use crate::api::tables::Table;
+use crate::api::unique::UniqueRule;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::context::{Context, Random};
@@ -40,6 +43,7 @@ use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
 use crate::value::payload::{Payload, decode_foreign};
 
+use self::awake::AwakeStates;
 use self::by_name::ByName;
 use self::states::Initial;
 
@@ -54,7 +58,7 @@ pub use states::RoomStates;
 const CODE_MARK: u128 = u128::from_be_bytes(*b"conflux rooms v1");
 
 /// Runs a container once for each room. Every call names its room. It reaches other rooms only by [`Context::read`] and
-/// [`Context::also`].
+/// [`Context::also`], and searches them by [`Context::find`] and [`Context::count`].
 ///
 /// The first action in a room creates it from the initial state. The leader removes a room once it has
 /// [ended](Container::ended). Timers, effects, presence and views work for each room separately, and the cost of an
@@ -64,11 +68,13 @@ const CODE_MARK: u128 = u128::from_be_bytes(*b"conflux rooms v1");
 /// [`decide_batch`](Container::decide_batch) and [`reduce_batch`](Container::reduce_batch) are not used.
 /// [`Kinds`] builds rooms of several containers. `docs/rust/rooms.md` has an example.
 pub struct Rooms<C: Container> {
-    inner: C,
+    inner: Arc<C>,
     /// Set if `inner` is a [`KindSet`].
     by_name: Option<AsKinds<C>>,
     initial: Arc<Initial<C::State>>,
     invariant_of_all: Option<Invariant<C::State>>,
+    tables: Arc<[Table]>,
+    unique_rules: Vec<UniqueRule>,
 }
 
 type Invariant<S> = fn(&RoomStates<S>) -> Result<(), String>;
@@ -100,7 +106,25 @@ impl<C: Container> Rooms<C> {
             }
             None => Initial { kinds: Vec::new(), states: vec![inner.initial()] },
         };
-        Rooms { inner, by_name, initial: Arc::new(initial), invariant_of_all: None }
+        let tables: Arc<[Table]> = inner.tables().into();
+        let unique_rules = UniqueRule::all_of(&tables);
+        Rooms {
+            inner: Arc::new(inner),
+            by_name,
+            initial: Arc::new(initial),
+            invariant_of_all: None,
+            tables,
+            unique_rules,
+        }
+    }
+
+    /// Returns the container of one room. `Arc<C>` is a container, too, but would forward each operation.
+    fn inner(&self) -> &C {
+        &self.inner
+    }
+
+    fn awake(&self, states: &RoomStates<C::State>) -> Arc<dyn AwakeRooms> {
+        Arc::new(AwakeStates::<C> { container: Arc::clone(&self.inner), states: states.clone() })
     }
 
     /// Wraps another version of the inner container.
@@ -109,13 +133,13 @@ impl<C: Container> Rooms<C> {
     }
 
     fn by_name(&self) -> Option<&dyn ByName<C>> {
-        self.by_name.map(|by_name| by_name(&self.inner))
+        self.by_name.map(|by_name| by_name(self.inner()))
     }
 
     fn restore_room(&self, room: &RoomName, mut bytes: &[u8]) -> Result<C::State, PayloadError> {
         match self.by_name() {
             Some(set) => set.restore_of(self.initial.position(room).map_err(PayloadError::new)?, bytes),
-            None => self.inner.restore(&mut bytes),
+            None => self.inner().restore(&mut bytes),
         }
     }
 
@@ -127,7 +151,7 @@ impl<C: Container> Rooms<C> {
         is_trial: bool,
     ) -> Result<RoomStates<C::State>, Failure> {
         let convert =
-            |states: &RoomStates<C::State>| states.try_sort(|room, state| set.take_room(&before.inner, room, state));
+            |states: &RoomStates<C::State>| states.try_sort(|room, state| set.take_room(before.inner(), room, state));
         let converted = convert(states)?;
         if is_trial {
             // In a saved and restored copy, a `HashMap` has a different order, as on another node.
@@ -196,7 +220,7 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
     }
 
     fn invariant_in(&self, state: &RoomStates<C::State>, room: &RoomName) -> Option<Result<(), String>> {
-        let result = state.get(room).map_or(Ok(()), |state| holds(&self.inner, state));
+        let result = state.get(room).map_or(Ok(()), |state| holds(self.inner(), state));
         Some(result.map_err(|why| format!("room {room:?}: {why}")))
     }
 
@@ -230,7 +254,7 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
     fn save_room(&self, state: &RoomStates<C::State>, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
         let own = state.get(room).unwrap_or(self.initial.of(room).map_err(PayloadError::new)?);
         let mut bytes = Vec::new();
-        let digest = self.inner.save(own, &mut bytes)?;
+        let digest = self.inner().save(own, &mut bytes)?;
         // The bytes replace the state on every node, and serde does not promise to read what it has written.
         match self.restore_room(room, &bytes)?.digest()? == digest {
             true => Ok(bytes),
@@ -273,6 +297,14 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
     fn transition_of<'a>(&self, action: &'a InRoom<C::Action>) -> Option<&'a Transition> {
         action.transition.as_deref()
     }
+
+    fn unique_rules(&self) -> &[UniqueRule] {
+        &self.unique_rules
+    }
+
+    fn rooms_for_lookups(&self, state: &RoomStates<C::State>) -> Option<Arc<dyn AwakeRooms>> {
+        (!self.tables.is_empty()).then(|| self.awake(state))
+    }
 }
 
 impl<C: Container> Agendas<RoomStates<C::State>, InRoom<C::Method>> for Rooms<C> {
@@ -286,7 +318,7 @@ impl<C: Container> Agendas<RoomStates<C::State>, InRoom<C::Method>> for Rooms<C>
         let agenda = |nth: usize, room: &Option<RoomName>| {
             let room = room.clone()?;
             let agenda = self
-                .inner
+                .inner()
                 .runtime()
                 .agendas(state.get(&room)?, &[None], is_whole, since.get(nth..=nth).unwrap_or_default())
                 .pop()?;
@@ -298,7 +330,9 @@ impl<C: Container> Agendas<RoomStates<C::State>, InRoom<C::Method>> for Rooms<C>
 
     fn is_effect_open(&self, state: &RoomStates<C::State>, method: &InRoom<C::Method>, id: &Arc<str>) -> bool {
         let state = method.room().and_then(|room| state.get(room));
-        state.zip(method.value()).is_some_and(|(state, method)| self.inner.runtime().is_effect_open(state, method, id))
+        state
+            .zip(method.value())
+            .is_some_and(|(state, method)| self.inner().runtime().is_effect_open(state, method, id))
     }
 }
 
@@ -324,8 +358,11 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
         let Some(method) = value else {
             return Ok(Ok(own.filter(|_| transition.is_none() && parts.is_empty()).map(|_| InRoom::removal(&room))));
         };
-        let mut others = Others::new(state, RoomStates::find, Some(&room), Some(context.nth));
-        let runtime = self.inner.runtime();
+        let nth = context.nth;
+        let search = || Search { seeker: Seeker { rooms: self.awake(state), nth }, tables: self.tables.clone() };
+        let mut others = Others::new(state, RoomStates::find, Some(&room), Some(nth));
+        others.search = Some(&search);
+        let runtime = self.inner().runtime();
         let action = match runtime.judge(own.unwrap_or(initial), method, &context.of_method(&room, 0, &others))? {
             Ok(action) => action.map(|action| InRoom::new(&room, action)),
             Err(rejection) => return Ok(Err(rejection)),
@@ -351,23 +388,23 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
     }
 
     fn fingerprint(&self, method: &InRoom<C::Method>) -> Result<Digest, PayloadError> {
-        method.digest_by(|method| self.inner.runtime().fingerprint(method))
+        method.digest_by(|method| self.inner().runtime().fingerprint(method))
     }
 
     fn shape(&self) -> Shape {
-        self.inner.runtime().shape()
+        self.inner().runtime().shape()
     }
 
     fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
-        self.inner.runtime().for_history(version, Digest(code.0 ^ CODE_MARK)).map(|inner| self.wrap(inner))
+        self.inner().runtime().for_history(version, Digest(code.0 ^ CODE_MARK)).map(|inner| self.wrap(inner))
     }
 
     fn ignored_version(&self) -> Option<u32> {
-        self.inner.runtime().ignored_version()
+        self.inner().runtime().ignored_version()
     }
 
     fn has_mutations(&self) -> bool {
-        self.inner.runtime().has_mutations()
+        self.inner().runtime().has_mutations()
     }
 
     fn rows(
@@ -380,9 +417,13 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
         let mut found = Vec::new();
         for room in rooms {
             let (room, own) = room.as_ref().and_then(|room| Some((room, state.get(room)?))).ok_or_else(needs_room)?;
-            found.extend(self.inner.runtime().rows(earlier.and_then(|it| it.get(room)), own, &[None], tables)?);
+            found.extend(self.inner().runtime().rows(earlier.and_then(|it| it.get(room)), own, &[None], tables)?);
         }
         Ok(found)
+    }
+
+    fn awake_rooms(&self, state: &RoomStates<C::State>) -> Option<Arc<dyn AwakeRooms>> {
+        self.rooms_for_lookups(state)
     }
 }
 
@@ -418,7 +459,7 @@ impl<C: Container> Container for Rooms<C> {
         let room = action.room().expect("the action has no room: it belongs to a container without rooms");
         let initial = self.initial.of(room).unwrap_or_else(|why| panic!("{why}"));
         match action.value() {
-            Some(action) => self.inner.reduce(state.get_mut(room, initial), action, context),
+            Some(action) => self.inner().reduce(state.get_mut(room, initial), action, context),
             None => match action.transition.as_ref().and_then(|transition| transition.loaded()) {
                 Some(bytes) => state.insert(room, self.restore_room(room, bytes).unwrap_or_else(|why| panic!("{why}"))),
                 None => state.remove(room),
@@ -435,7 +476,7 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn tables(&self) -> Vec<Table> {
-        self.inner.tables()
+        self.tables.to_vec()
     }
 
     // Only the rooms have timers, effects, presence and an end.
@@ -492,7 +533,7 @@ impl<C: Container> Container for Rooms<C> {
             users.reading(RoomStates::find)
         };
         match (self.by_name(), self.kinds()) {
-            (None, _) => in_rooms(self.inner.users()),
+            (None, _) => in_rooms(self.inner().users()),
             (Some(set), []) => in_rooms(set.users_of(0)),
             (Some(set), kinds) => {
                 Users::of_kinds(kinds, (0..kinds.len()).map(|nth| in_rooms(set.users_of(nth))).collect(), InRoom::room)
@@ -508,20 +549,20 @@ impl<C: Container> Container for Rooms<C> {
         room_kind::sample_call(self.kinds(), random, |room, random| {
             let method = match self.by_name() {
                 Some(set) => set.sample_of(self.initial.position(room).map_err(|error| error.to_string())?, random),
-                None => sampled(&self.inner, random),
+                None => sampled(self.inner(), random),
             };
             Ok(method?.map(|method| InRoom::new(room, method)))
         })
     }
 
     fn version(&self) -> u32 {
-        self.inner.version()
+        self.inner().version()
     }
 
     fn migrate(&self, from_version: u32, states: &mut Self::State) {
         let migrate = |state: &C::State| {
             let mut state = state.clone();
-            panics::caught("migrate", || self.inner.migrate(from_version, &mut state)).map(|()| state)
+            panics::caught("migrate", || self.inner().migrate(from_version, &mut state)).map(|()| state)
         };
         *states = states.try_map(migrate).unwrap_or_else(|failure| panic!("{failure}")).with_initial(&self.initial);
     }
@@ -529,7 +570,7 @@ impl<C: Container> Container for Rooms<C> {
     fn take_over(&self, before: &Self, states: &mut Self::State, is_trial: bool) -> Result<(), Failure> {
         let take_over = |state: &C::State| {
             let mut state = state.clone();
-            self.inner.take_over(&before.inner, &mut state, is_trial).map(|()| state)
+            self.inner().take_over(before.inner(), &mut state, is_trial).map(|()| state)
         };
         let converted = match self.by_name() {
             Some(set) => Rooms::take_kinds(set, before, states, is_trial),
@@ -540,15 +581,15 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn methods(&self) -> Vec<String> {
-        self.inner.methods()
+        self.inner().methods()
     }
 
     fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Self::Method, CallError> {
-        Ok(InRoom::of(None, Some(self.inner.method(name, arguments)?)))
+        Ok(InRoom::of(None, Some(self.inner().method(name, arguments)?)))
     }
 
     fn save(&self, state: &Self::State, output: &mut dyn Write) -> Result<Digest, PayloadError> {
-        state.write_by(output, |state, bytes| self.inner.save(state, bytes))
+        state.write_by(output, |state, bytes| self.inner().save(state, bytes))
     }
 
     fn restore(&self, input: &mut dyn Read) -> Result<Self::State, PayloadError> {
@@ -556,32 +597,32 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn code(&self) -> Digest {
-        Digest(self.inner.code().0 ^ CODE_MARK)
+        Digest(self.inner().code().0 ^ CODE_MARK)
     }
 
     fn earlier_codes(&self) -> Vec<Digest> {
-        self.inner.earlier_codes().into_iter().map(|code| Digest(code.0 ^ CODE_MARK)).collect()
+        self.inner().earlier_codes().into_iter().map(|code| Digest(code.0 ^ CODE_MARK)).collect()
     }
 
     fn edition(&self) -> Option<Arc<[u8]>> {
-        self.inner.edition()
+        self.inner().edition()
     }
 
     fn of_edition(&self, edition: &[u8]) -> Result<Self, String> {
-        let inner = self.inner.of_edition(edition)?;
+        let inner = self.inner().of_edition(edition)?;
         if inner.rooms().is_some() { Err("the code has rooms of its own".into()) } else { Ok(self.wrap(inner)) }
     }
 
     fn other_version(&self) -> Option<Self> {
-        self.inner.other_version().map(|inner| self.wrap(inner))
+        self.inner().other_version().map(|inner| self.wrap(inner))
     }
 
     fn may_take_long(&self) -> bool {
-        hints::may_take_long(&self.inner)
+        hints::may_take_long(self.inner())
     }
 
     fn tells_when_long(&self) -> bool {
-        hints::tells_when_long(&self.inner)
+        hints::tells_when_long(self.inner())
     }
 
     /// The leader then holds each room once, instead of in its working copy and in the committed state.
@@ -597,17 +638,21 @@ impl<C: Container> Container for Rooms<C> {
         true
     }
 
+    fn rejection_with(&self, message: &str) -> Option<C::Rejection> {
+        self.inner().rejection_with(message)
+    }
+
     fn parameters(&self) -> std::collections::BTreeMap<String, Vec<Option<String>>> {
         std::collections::BTreeMap::new()
     }
 
     fn migrates(&self) -> bool {
-        hints::migrates(&self.inner)
+        hints::migrates(self.inner())
     }
 
     fn extends(&self, earlier: &Self::State, states: &Self::State) -> bool {
         let extends = |(name, earlier): (&RoomName, _)| {
-            states.get(name).is_some_and(|state| hints::extends(&self.inner, earlier, state))
+            states.get(name).is_some_and(|state| hints::extends(self.inner(), earlier, state))
         };
         earlier.iter().all(extends)
     }

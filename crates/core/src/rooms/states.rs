@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::sync::{Arc, OnceLock};
 
 use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use serde_json::Value;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -65,6 +66,13 @@ impl<S: Clone> Clone for RoomEntry<S> {
     }
 }
 
+/// An entry equals only itself. A change copies an entry that two states share, so equal entries have the same state.
+impl<S> PartialEq for RoomEntry<S> {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
 impl<S> Clone for RoomStates<S> {
     fn clone(&self) -> Self {
         RoomStates { rooms: self.rooms.clone(), initial: self.initial.clone() }
@@ -101,6 +109,15 @@ impl<S> RoomStates<S> {
 
     pub(super) fn get_or_initial(&self, room: &str) -> Option<&S> {
         self.get(room).or_else(|| self.initial.as_ref()?.of(room).ok())
+    }
+
+    /// Returns the rooms that the two states do not share, in a time that is proportional to their number.
+    pub(super) fn changed_since(&self, earlier: &Self) -> Vec<RoomName> {
+        let names = earlier.rooms.diff(&self.rooms).map(|change| match change {
+            DiffItem::Add(name, _) | DiffItem::Update { new: (name, _), .. } => name.clone(),
+            DiffItem::Remove(name, _) => name.clone(),
+        });
+        names.collect()
     }
 
     pub(super) fn merged(&self, more: &Self) -> Self {
