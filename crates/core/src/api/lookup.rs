@@ -66,6 +66,9 @@ pub enum LookupMistake {
          {{ gte: 1, lt: 10 }}"
     )]
     Condition { column: String, given: Value },
+    /// A bound has no place in the order of values.
+    #[error("a bound of {column:?} is {given}, but must be a string, a number or a boolean")]
+    Bound { column: String, given: Value },
     /// The options are invalid.
     #[error("the options are {given}, but must be like {{ limit: 20, desc: true }}, with a whole number from 0 on")]
     Options { given: Value },
@@ -179,6 +182,7 @@ impl Lookup {
             Some(limit) => limit,
             None => rows_max + 1,
         };
+        self.check_values()?;
         let (bounded, range) = match &self.ranges[..] {
             [] => (None, UNBOUNDED),
             [(column, range)] => (Some(column.as_str()), range.clone()),
@@ -205,6 +209,25 @@ impl Lookup {
         let (index, equal) = self.fitting_index(table, |next| next == Some(("room", false)))?;
         let after = cursor.map_or(Bound::Unbounded, |room| Bound::Excluded(room.into()));
         Ok(IndexScan { table, index, equal, range: (after, Bound::Unbounded), is_reversed: false, limit: 1 })
+    }
+
+    /// Refuses the values that [`parse`](Self::parse) refuses, which Rust can still pass. A bound of NaN is `null`, for example.
+    fn check_values(&self) -> Result<(), LookupMistake> {
+        for (column, value) in &self.equal {
+            if !has_order(value) && !value.is_null() {
+                return Err(LookupMistake::Condition { column: column.clone(), given: value.clone() });
+            }
+        }
+        for (column, (lower, upper)) in &self.ranges {
+            for bound in [lower, upper] {
+                if let Bound::Included(value) | Bound::Excluded(value) = bound
+                    && !has_order(value)
+                {
+                    return Err(LookupMistake::Bound { column: column.clone(), given: value.clone() });
+                }
+            }
+        }
+        Ok(())
     }
 
     fn columns(&self) -> impl Iterator<Item = &String> {
@@ -235,9 +258,10 @@ impl Lookup {
     ) -> Result<(&'a [String], Vec<Value>), LookupMistake> {
         let fit = |index: &'a [String]| {
             let mut order = table.order_of(index);
-            let first = order.by_ref().take(self.equal.len());
-            let equal: Vec<Value> = first.map(|(column, _)| self.equal.get(column).cloned()).collect::<Option<_>>()?;
-            (equal.len() == self.equal.len() && may_follow(order.next())).then_some((index, equal))
+            let first = Vec::from_iter(order.by_ref().take(self.equal.len()).map(|(column, _)| column));
+            let has_all = self.equal.keys().all(|column| first.contains(&column.as_str()));
+            let values = || Vec::from_iter(first.iter().map(|column| self.equal[*column].clone()));
+            (has_all && may_follow(order.next())).then(|| (index, values()))
         };
         // The index of the room and the keys comes first, so that a further index does not change the order of all rows.
         let mut indexes = [&[][..]].into_iter().chain(table.indexes.iter().map(Vec::as_slice));
@@ -246,6 +270,10 @@ impl Lookup {
             columns: self.columns().cloned().collect(),
         })
     }
+}
+
+fn has_order(value: &Value) -> bool {
+    value.is_string() || value.is_number() || value.is_boolean()
 }
 
 /// Reads bounds such as `{gte: 1, lt: 10}`.
@@ -259,11 +287,125 @@ fn parse_range(given: &Value) -> Option<ValueRange> {
             "lte" => (&mut range.1, Bound::Included(value.clone())),
             _ => return None,
         };
-        let has_order = value.is_string() || value.is_number() || value.is_boolean();
-        if !has_order || *side != Bound::Unbounded {
+        if !has_order(value) || *side != Bound::Unbounded {
             return None;
         }
         *side = bound;
     }
     (range != UNBOUNDED).then_some(range)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::api::tables::ColumnType;
+
+    fn tables() -> Vec<Table> {
+        let listings = Table::new("listings", "listings.$id")
+            .column("category", ColumnType::Text)
+            .column("price", ColumnType::Integer)
+            .column("seller", ColumnType::Text)
+            .index(["category", "price desc"])
+            .index(["category", "seller"])
+            .index(["seller"]);
+        vec![listings]
+    }
+
+    fn parsed(conditions: Value) -> Lookup {
+        Lookup::parse("listings", conditions, &Value::Null).unwrap()
+    }
+
+    fn mistake(lookup: &Lookup) -> String {
+        lookup.scan(&tables(), FIND_ROWS_MAX).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn a_lookup_takes_the_first_index_that_fits() {
+        let tables = tables();
+        for (conditions, index, equal) in [
+            (json!({}), "", json!([])),
+            (json!({"id": "7", "room": "a"}), "", json!(["a", "7"])),
+            (json!({"room": {"gt": "a"}}), "", json!([])),
+            (json!({"category": null}), "category, price desc", json!([null])),
+            (json!({"price": {"lt": 5}, "category": "books"}), "category, price desc", json!(["books"])),
+            (json!({"category": "books", "seller": {"gte": "a"}}), "category, seller", json!(["books"])),
+            (json!({"seller": "anna", "category": "books"}), "category, seller", json!(["books", "anna"])),
+            (json!({"room": "a", "seller": "anna"}), "seller", json!(["anna", "a"])),
+        ] {
+            let scan = parsed(conditions.clone()).scan(&tables, FIND_ROWS_MAX).unwrap();
+            assert_eq!((scan.index.join(", "), Value::from(scan.equal)), (index.to_owned(), equal), "{conditions}");
+        }
+    }
+
+    #[test]
+    fn a_lookup_without_an_index_names_one_that_fits() {
+        let lookup = parsed(json!({"price": {"gt": 1}, "seller": "anna"}));
+        assert!(mistake(&lookup).ends_with("add ['seller', 'price'] to its `indexes`"));
+        let extended = [tables().remove(0).index(["seller", "price"])];
+        assert!(lookup.scan(&extended, FIND_ROWS_MAX).is_ok());
+    }
+
+    #[test]
+    fn an_index_that_repeats_a_column_drops_no_condition() {
+        let tables = [tables().remove(0).index(["price", "price"])];
+        let scan = parsed(json!({"price": 1, "seller": "anna"})).scan(&tables, FIND_ROWS_MAX);
+        assert!(matches!(scan, Err(LookupMistake::NoIndex { .. })));
+    }
+
+    #[test]
+    fn a_mistake_names_the_wrong_part() {
+        let listings = || Lookup::new("listings");
+        for (lookup, expected) in [
+            (Lookup::new("users"), "there is no table \"users\"; the tables are listings"),
+            (listings().equal("title", 1), "no column \"title\"; the columns are room, id, category, price, seller"),
+            (listings().range("price", 1_i64..).range("id", 1_i64..), "both \"price\" and \"id\" have them"),
+            (listings().equal("seller", json!(["anna"])), "the condition for \"seller\" is [\"anna\"]"),
+            (listings().range("price", ..f64::NAN), "a bound of \"price\" is null"),
+            (listings().limit(1001), "the limit is 1001, but may be at most 1000"),
+        ] {
+            assert!(mistake(&lookup).contains(expected), "{}", mistake(&lookup));
+        }
+    }
+
+    #[test]
+    fn a_scan_without_a_limit_asks_for_one_more_row() {
+        let tables = tables();
+        let limit = |lookup: Lookup| lookup.scan(&tables, 10).unwrap().limit;
+        let all = Lookup::new("listings");
+        assert_eq!([limit(all.clone()), limit(all.clone().limit(10)), limit(all.limit(0))], [11, 10, 0]);
+    }
+
+    #[test]
+    fn a_script_and_rust_write_the_same_lookup() {
+        let conditions = json!({"category": "books", "price": {"gte": 100, "lt": 500}});
+        let built = Lookup::new("listings").equal("category", "books").range("price", 100_i64..500);
+        let options = json!({"limit": 20, "desc": true});
+        assert_eq!(Lookup::parse("listings", conditions, &options), Ok(built.descending().limit(20)));
+    }
+
+    #[test]
+    fn malformed_conditions_and_options_are_refused() {
+        let refusal = |conditions: Value, options: Value| Lookup::parse("listings", conditions, &options).unwrap_err();
+        assert!(matches!(refusal(json!([]), Value::Null), LookupMistake::Conditions { .. }));
+        for given in [json!({}), json!([1]), json!({"gt": null}), json!({"gt": 1, "gte": 2}), json!({"like": "a"})] {
+            assert!(matches!(refusal(json!({"price": given}), Value::Null), LookupMistake::Condition { .. }));
+        }
+        for given in [json!(5), json!({"limit": -1}), json!({"limit": 1.5}), json!({"desc": 1}), json!({"skip": 1})] {
+            assert!(matches!(refusal(json!({}), given), LookupMistake::Options { .. }));
+        }
+    }
+
+    #[test]
+    fn a_job_needs_equalities_on_a_whole_index() {
+        let tables = tables();
+        let scan = |conditions: Value| parsed(conditions).scan_of_job(&tables, Some("b"));
+        let by_seller = scan(json!({"seller": "anna"})).unwrap();
+        assert_eq!(by_seller.index.join(", "), "seller");
+        assert_eq!(by_seller.range, (Bound::Excluded(json!("b")), Bound::Unbounded));
+        assert!(scan(json!({})).unwrap().index.is_empty());
+        assert!(matches!(scan(json!({"category": "books"})), Err(LookupMistake::NoIndex { .. })));
+        assert!(matches!(scan(json!({"seller": {"gt": "a"}})), Err(LookupMistake::RangeInJob { .. })));
+    }
 }
