@@ -146,6 +146,8 @@ pub use api::container::{BatchContext, Call, Container, Decided, Decision, Failu
 #[doc(hidden)]
 pub use api::effects::{AttemptCount, Bookmark, Effect, InvalidEffect, Listing};
 pub use api::effects::{EffectOutcome, Effects};
+#[doc(hidden)]
+pub use api::job::{Job, JobCalls, JobProgress};
 pub use api::lookup::Lookup;
 pub use api::reject::{Never, Reject};
 pub use api::room_access::RoomAccess;

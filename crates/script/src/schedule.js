@@ -1,4 +1,4 @@
-// The timers and effects of mutations: the requests that `schedule`, `cancel` and `run` make, and how they change a schedule.
+// The timers, effects and jobs of mutations: the requests that `schedule`, `cancel`, `run` and `each` make, and how they change a schedule.
 //
 // Scripts evaluate this file in their prelude, and the npm package requires a copy. It imports nothing, and captures the built-ins that
 // it needs, because a script may replace them while it loads.
@@ -10,7 +10,7 @@ const { hasOwn, keys } = Object
 const { stringify } = JSON
 const { ceil, floor, max, min } = Math
 
-/** The key of a room's state that holds its schedule, while that has timers or effects. */
+/** The key of a room's state that holds its schedule, while that has timers, effects or jobs. */
 const SCHEDULE = '$conflux'
 
 /** The names of the leader's own calls, as in `mutation.rs`. */
@@ -19,6 +19,9 @@ const ATTEMPT = '(attempt)'
 const OUTCOME = '(outcome)'
 const RESCHEDULE = '(reschedule)'
 const REPEAT = '(repeat)'
+
+/** The call with which an operator starts a job. */
+const EACH = '(each)'
 
 /** A timer whose mutation has failed runs again after a minute. The pause doubles with each failure, up to an hour. */
 const RETRY_MINUTES_MAX = 60
@@ -41,6 +44,13 @@ const STEP_MS_MAX = 1000
 const ID_LENGTH_MAX = 256
 
 const ATTEMPTS_MAX = 1_000_000
+
+/** The number of open jobs that one room may have. */
+const JOBS_MAX = 256
+
+/** The lengths of the JSON of a job's conditions, which the status shows, and of its arguments, which each step parses. */
+const JOB_CONDITIONS_LENGTH_MAX = 4096
+const JOB_ARGUMENTS_LENGTH_MAX = 65_536
 
 // oxlint-disable-next-line unicorn/prefer-set-has -- a script may replace `Set`
 const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
@@ -81,12 +91,41 @@ const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
  */
 
 /**
+ * The last failure of a job's mutation in one room, or of its `done`.
+ *
+ * @typedef {object} Retry
+ * @property {number} time when it is tried again
+ * @property {number} minutes the length of the pause that ends then
+ * @property {string} failure
+ */
+
+/**
+ * This file adds and removes jobs. `runtime/jobs.rs` advances them.
+ *
+ * @typedef {object} Job
+ * @property {string} table
+ * @property {Record<string, string | number | boolean | null>} where
+ * @property {string} mutation a mutation of the table's kind
+ * @property {unknown[]} args
+ * @property {string} [done] a mutation of the starting room's kind
+ * @property {string | null} cursor the last room that has had its turn
+ * @property {number} rooms counts the rooms in which the mutation has succeeded
+ * @property {number} rejected counts those in which it has rejected
+ * @property {Record<string, Retry>} aside the rooms that wait for another attempt
+ * @property {number} [otherSteps] counts the steps that neither `rooms` nor `rejected` counts
+ * @property {true} [isScanned] whether a step has found no room behind the cursor
+ * @property {Retry} [doneRetry]
+ * @property {Repeat} [repeat] such a job skips the rooms that the import has not put back
+ */
+
+/**
  * @typedef {object} Schedule
  * @property {Record<string, Timer>} timers
  * @property {string[]} order the ids of the timers, the earliest first
  * @property {Record<string, string>} failures why each timer that was postponed has failed
  * @property {Record<string, Effect>} effects
  * @property {number} effectCount counting the keys would take time with each change of a long backlog
+ * @property {Record<string, Job>} [jobs] it is absent without jobs
  */
 
 /**
@@ -98,6 +137,7 @@ const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
  * @typedef {{ id: string, timer: Omit<Timer, 'turn'> } | { id: string, effect: Effect } | { cancel: string }
  *   | { fired: string | null, rejection?: string } | { closed: string, rejection?: string, error?: unknown }
  *   | { postpone: string | null, failure: string } | { advanced: string, attempt: number }
+ *   | { id: string, job: Job } | { finished: string, rejection?: string }
  *   | { retime: 'move' | 'keep', ids: string[] } | { repeat: Repeat }} Request
  */
 
@@ -131,16 +171,17 @@ function checkedMutation(caller, name, { mutations, show }) {
 }
 
 /**
- * Returns the mutation to which an effect reports. A user could call a public one with a made-up report.
+ * Returns the mutation to which an effect or a job reports. A user could call a public one with a made-up report.
  *
- * @param {'done' | 'progress'} option @param {any} name @param {Kind} kind @returns {string}
+ * @param {'run' | 'each'} caller @param {'done' | 'progress'} option @param {any} name @param {Kind} kind @returns {string}
  */
-function checkedReceiver(option, name, kind) {
+function checkedReceiver(caller, option, name, kind) {
+  const reporter = caller === 'run' ? 'effect' : 'job'
   if (kind.publicMutations.includes(name))
     throw new TypeError(
-      `run names the public mutation ${name} as \`${option}\`, so any user could forge the effect's report: move it to "internalMutations"`,
+      `${caller} names the public mutation ${name} as \`${option}\`, so any user could forge the ${reporter}'s report: move it to "internalMutations"`,
     )
-  return checkedMutation('run', name, kind)
+  return checkedMutation(caller, name, kind)
 }
 
 /**
@@ -184,25 +225,30 @@ const cancelRequest = (kind, id) => ({ cancel: checkedId('cancel', id, kind) })
  * @param {Schedule | undefined} schedule before the call
  * @param {Request[]} requests those that the call has made so far, after that of the leader
  * @param {unknown} given
- * @returns {{ time: number } | { kind: string } | null}
+ * @returns {{ time: number } | { kind: string } | { rooms: number, rejected: number } | null}
  */
 function pendingIn(kind, schedule, requests, given) {
   const id = checkedId('pending', given, kind)
   /** @type {{ time: number } | undefined} */
   let timer = schedule !== undefined && hasOwn(schedule.timers, id) ? schedule.timers[id] : undefined
   let effect = schedule !== undefined && hasOwn(schedule.effects, id) ? schedule.effects[id] : undefined
+  let job = schedule?.jobs !== undefined && hasOwn(schedule.jobs, id) ? schedule.jobs[id] : undefined
   for (let i = 0; i < requests.length; i++) {
     const request = requests[i]
     if ('timer' in request && request.id === id) timer = request.timer
     else if ('effect' in request && request.id === id) effect = request.effect
+    else if ('job' in request && request.id === id) job = request.job
+    else if ('finished' in request && request.finished === id) job = undefined
     else if ('fired' in request && (request.fired ?? schedule?.order[0]) === id) timer = undefined
     else if ('closed' in request && request.closed === id) effect = undefined
     else if ('cancel' in request && request.cancel === id) {
       timer = undefined
       effect = undefined
+      job = undefined
     }
   }
   if (timer !== undefined) return { time: timer.time }
+  if (job !== undefined) return { rooms: job.rooms, rejected: job.rejected }
   return effect === undefined ? null : { kind: effect.run }
 }
 
@@ -241,8 +287,8 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
   const effect = { run: name, args: kind.copy('run', args), method: OUTCOME }
   if (name === 'room') checkRoomCall(effect.args, kind)
   const { done, until, attempts, progress } = options
-  if (done !== undefined) effect.done = checkedReceiver('done', done, kind)
-  if (progress !== undefined) effect.progress = checkedReceiver('progress', progress, kind)
+  if (done !== undefined) effect.done = checkedReceiver('run', 'done', done, kind)
+  if (progress !== undefined) effect.progress = checkedReceiver('run', 'progress', progress, kind)
   if (attempts !== undefined) {
     if (!(isInteger(attempts) && attempts >= 1 && attempts <= ATTEMPTS_MAX))
       throw new TypeError(
@@ -263,6 +309,86 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
     )
   effect.until = until
   return { id, effect }
+}
+
+/**
+ * Returns the number of a room's open jobs after some requests.
+ *
+ * @param {Schedule | undefined} schedule @param {Request[]} requests
+ */
+function jobCount(schedule, requests) {
+  let ids = keys(schedule?.jobs ?? {})
+  for (const request of requests) {
+    if ('job' in request) ids.push(request.id)
+    else if ('cancel' in request) ids = ids.filter((id) => id !== request.cancel)
+    else if ('finished' in request) ids = ids.filter((id) => id !== request.finished)
+  }
+  return ids.length
+}
+
+/** Returns a copy of a job's conditions. @param {any} conditions @param {Kind} kind @returns {Job['where']} */
+function checkedConditions(conditions, { copy, show }) {
+  if (typeof conditions !== 'object' || conditions === null || isArray(conditions))
+    throw new TypeError(
+      `each takes conditions such as { user: caller }, or {} for all rows, not ${show(conditions)}`,
+    )
+  // JSON would drop such a condition, and the job would reach all rooms.
+  const missing = keys(conditions).find((column) => conditions[column] === undefined)
+  if (missing !== undefined)
+    throw new TypeError(`each got undefined as the condition for ${show(missing)}: pass a value, or null`)
+  return copy('each', conditions)
+}
+
+/** @param {string} noun @param {unknown} value @param {number} lengthMax */
+function checkJobPart(noun, value, lengthMax) {
+  const { length } = stringify(value)
+  if (length > lengthMax)
+    throw new TypeError(
+      `each got ${noun} with ${length} characters of JSON, and takes at most ${lengthMax}: pass an id instead of the data`,
+    )
+}
+
+/**
+ * Returns the request of `each`. The runtime must still check the job against the tables.
+ *
+ * @param {Kind} kind that of the starting room
+ * @param {{ id: string, schedule: Schedule | undefined, requests: Request[] }} call as for `pendingIn`
+ * @param {{ table: unknown, conditions: unknown, mutation: unknown, args: unknown, options: any }} given
+ * @returns {{ id: string, job: Job }}
+ */
+function jobRequest(kind, { id, schedule, requests }, { table, conditions, mutation, args, options }) {
+  const { show } = kind
+  if (typeof table !== 'string' || !table.isWellFormed())
+    throw new TypeError(`each takes the name of a table, not ${show(table)}`)
+  const where = checkedConditions(conditions, kind)
+  checkJobPart('conditions', where, JOB_CONDITIONS_LENGTH_MAX)
+  if (typeof mutation !== 'string' || !mutation.isWellFormed())
+    throw new TypeError(`each takes the name of a mutation as a string, not ${show(mutation)}`)
+  if (!isArray(args)) throw new TypeError(`each takes an array of arguments, not ${show(args)}`)
+  /** @type {Job} */
+  const job = {
+    table,
+    where,
+    mutation,
+    args: kind.copy('each', args),
+    cursor: null,
+    rooms: 0,
+    rejected: 0,
+    aside: {},
+  }
+  checkJobPart('arguments', job.args, JOB_ARGUMENTS_LENGTH_MAX)
+
+  const takes = 'each takes the options { done }'
+  if (typeof options !== 'object' || options === null) throw new TypeError(`${takes}, not ${show(options)}`)
+  const unknown = keys(options).find((key) => key !== 'done')
+  if (unknown !== undefined) throw new TypeError(`${takes}, not ${show(unknown)}`)
+  if (options.done !== undefined) job.done = checkedReceiver('each', 'done', options.done, kind)
+
+  if (jobCount(schedule, requests) >= JOBS_MAX)
+    throw new TypeError(
+      `each cannot start a job, because the room has ${JOBS_MAX} open ones: wait for some to end, or cancel them`,
+    )
+  return { id, job }
 }
 
 /**
@@ -297,6 +423,20 @@ function removeEffect(schedule, id) {
   if (!hasOwn(schedule.effects, id)) return
   delete schedule.effects[id]
   schedule.effectCount -= 1
+}
+
+/** @param {Schedule} schedule @param {{ id: string, job: Job }} request @param {Repeat | undefined} repeat */
+function addJob(schedule, { id, job }, repeat) {
+  schedule.jobs ??= {}
+  // The original work has had no time to start the job if the mark has run out.
+  schedule.jobs[id] = repeat === undefined || repeat.ms < 0 ? job : { ...job, repeat }
+}
+
+/** @param {Schedule} schedule @param {string} id */
+function removeJob(schedule, id) {
+  if (schedule.jobs === undefined || !hasOwn(schedule.jobs, id)) return
+  delete schedule.jobs[id]
+  if (keys(schedule.jobs).length === 0) delete schedule.jobs
 }
 
 /** @param {Effect} effect @param {number} attempt */
@@ -417,7 +557,7 @@ function setRequestedTimer(schedule, request, { fired, repeat, now }) {
 }
 
 /**
- * Applies requests to the draft of a schedule, which is an empty object at first. Returns whether any timer or effect is left.
+ * Applies requests to the draft of a schedule, which is an empty object at first. Returns whether any timer, effect or job is left.
  *
  * @param {any} draft @param {Request[]} requests @param {number} now milliseconds since 1970
  */
@@ -445,13 +585,16 @@ function applyRequests(draft, requests, now) {
       draft.effectCount += 1
     } else if ('fired' in request) removeTimer(draft, firedId)
     else if ('closed' in request) removeEffect(draft, request.closed)
+    else if ('job' in request) addJob(draft, request, repeat)
+    else if ('finished' in request) removeJob(draft, request.finished)
     else if ('advanced' in request) advanceEffect(draft.effects[request.advanced], request.attempt)
     else if ('cancel' in request) {
       removeTimer(draft, request.cancel)
       removeEffect(draft, request.cancel)
+      removeJob(draft, request.cancel)
     }
   }
-  return draft.order.length > 0 || draft.effectCount > 0
+  return draft.order.length > 0 || draft.effectCount > 0 || draft.jobs !== undefined
 }
 
 /**
@@ -470,6 +613,12 @@ function problemOf(schedule, request) {
       problem: `the timer "${id}" was removed, because its mutation ${timers[id].mutation} has rejected: ${request.rejection}`,
     }
   }
+  if ('finished' in request && request.rejection !== undefined) {
+    const job = schedule.jobs?.[request.finished]
+    return {
+      problem: `the job of ${job?.mutation} has reached all rooms, but its mutation ${job?.done} has rejected: ${request.rejection}`,
+    }
+  }
   if (!('closed' in request)) return undefined
   const { run, done } = schedule.effects[request.closed]
   const effect = `the effect ${stringify(run.slice(0, 80).toWellFormed())}`
@@ -483,6 +632,7 @@ function problemOf(schedule, request) {
 
 module.exports = {
   ATTEMPT,
+  EACH,
   OUTCOME,
   REPEAT,
   RESCHEDULE,
@@ -493,6 +643,7 @@ module.exports = {
   effectRequest,
   forOtherRoom,
   isPutBack,
+  jobRequest,
   pendingIn,
   problemOf,
   timerRequest,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::api::effects::{Bookmark, Effect, Effects, Listing};
+use crate::api::job::Job;
 use crate::api::wake::Wake;
 use crate::base::failure::Failure;
 use crate::base::panics;
@@ -31,7 +32,7 @@ impl<M> Presence<M> {
 #[doc(hidden)]
 pub trait Agendas<S, M> {
     /// Returns the agenda of each of `rooms`, which must exist. A container without rooms gets only `None`. Unless
-    /// `is_whole` is set, only the timers are needed. An implementation may stop after a room that took long, and return
+    /// `is_whole` is set, only the timers and the jobs are needed. An implementation may stop after a room that took long, and return
     /// fewer agendas, but at least one.
     ///
     /// `since` is empty, or has each room's bookmark from its last listing, if any. Only in the second case may effects be
@@ -53,7 +54,7 @@ pub trait Agendas<S, M> {
     }
 }
 
-/// The timer, open effects, present users and end of one room, or of the whole state of a container without rooms. Each
+/// The timer, open effects, jobs, present users and end of one room, or of the whole state of a container without rooms. Each
 /// part can fail without affecting the others.
 #[doc(hidden)]
 pub struct Agenda<M> {
@@ -65,8 +66,10 @@ pub struct Agenda<M> {
     pub listing: Listing,
     /// The present users, if the container tracks them.
     pub presence: Result<Option<Presence<M>>, Failure>,
-    /// Whether the room may be removed once it has no open effects.
+    /// Whether the room may be removed once it has no open effects or jobs.
     pub is_ended: Result<bool, Failure>,
+    /// The open jobs that the room has started.
+    pub jobs: Vec<Job<M>>,
 }
 
 impl<M> Default for Agenda<M> {
@@ -77,6 +80,7 @@ impl<M> Default for Agenda<M> {
             listing: Listing::default(),
             presence: Ok(None),
             is_ended: Ok(false),
+            jobs: Vec::new(),
         }
     }
 }
@@ -95,6 +99,7 @@ impl<M: 'static> Agenda<M> {
             Presence { users, method: Box::new(move |arrived, left| wrap(method(arrived, left))) }
         };
         Agenda {
+            jobs: self.jobs.into_iter().map(|job| job.map(wrap.clone())).collect(),
             wake: self.wake.map(|wake| wake.map(|Wake { at, method }| Wake { at, method: wrap(method) })),
             effects: self.effects.map(|effects| effects.into_iter().map(effect).collect()),
             presence: self.presence.map(|it| it.map(presence)),
@@ -115,6 +120,7 @@ impl<M: 'static> Agenda<M> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         matches!(self, Agenda { wake: Ok(None), effects: Ok(effects), presence: Ok(None), is_ended: Ok(false), .. } if effects.is_empty())
+            && self.jobs.is_empty()
             && self.listing.invalid.is_empty()
             && !self.listing.has_more
             && self.listing.failed_timer.is_none()
@@ -123,7 +129,7 @@ impl<M: 'static> Agenda<M> {
     /// Returns the failure of the first part that failed.
     #[must_use]
     pub fn failure(&self) -> Option<&Failure> {
-        let Agenda { wake, effects, listing, presence, is_ended } = self;
+        let Agenda { wake, effects, listing, presence, is_ended, .. } = self;
         let effects = effects.as_ref().err().or(listing.invalid.first().map(|effect| &effect.failure));
         wake.as_ref().err().or(effects).or(presence.as_ref().err()).or(is_ended.as_ref().err())
     }

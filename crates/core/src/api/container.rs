@@ -527,7 +527,7 @@ impl<C: Container> Agendas<C::State, C::Method> for Derived<'_, C> {
             };
             let presence = laps::run(Lap::Present, || panics::caught("presence", || container.presence(state)));
             let is_ended = laps::run(Lap::Ended, || panics::caught("ended", || container.ended(state)));
-            Agenda { wake, effects, listing, presence, is_ended }
+            Agenda { wake, effects, listing, presence, is_ended, jobs: Vec::new() }
         };
         (0..rooms.len()).map(agenda).collect()
     }

@@ -8,6 +8,7 @@ pub mod container;
 pub mod conversion;
 pub(crate) mod effects;
 pub mod hints;
+pub(crate) mod job;
 pub(crate) mod live_view;
 pub(crate) mod lookup;
 pub(crate) mod reach;

@@ -16,7 +16,7 @@ pub const UNUSABLE_RESULT: &str = "the work was done, but its result is unusable
 /// The default size limit of a patch, in characters of JSON. It is that of an action.
 pub const PATCH_LENGTH_MAX: usize = 1 << 20;
 
-/// The key of a room's state that holds its timers and effects. `schedule.js` describes the value, and has these names, too.
+/// The key of a room's state that holds its timers, effects and jobs. `schedule.js` describes the value, and has these names, too.
 pub const SCHEDULE: &str = "$conflux";
 
 /// The kind of the built-in effect that performs a method in another room.
@@ -43,9 +43,20 @@ pub const RESCHEDULE: &str = "(reschedule)";
 /// The call `(repeat)(mark, name, args)` runs a method for a `room` effect that an import has put back. `schedule.js` describes the mark.
 pub const REPEAT: &str = "(repeat)";
 
-/// The result of a call that has ended a timer or an effect with an error. The call has no caller, so the leader reports it.
+/// The call `(each)(table, conditions, mutation, args)` lets an operator start a job in a room. Its result is the job's id.
+pub const EACH: &str = "(each)";
+
+/// The call `(step)(id, number)` runs a job's mutation in its next room. The number only tells the steps apart, so that the leader
+/// can repeat each with its own random numbers. With `{rejection}` or `{failure}` as a third argument, it records that instead.
+pub const STEP: &str = "(step)";
+
+/// The call `(finish)(id, 0)` removes a job that has reached all rooms, and runs its `done`. With `{failure}` as a third argument,
+/// it postpones that.
+pub const FINISH: &str = "(finish)";
+
+/// The result of a call that has ended a timer, an effect or a job with an error. The call has no caller, so the leader reports it.
 #[derive(Clone, Debug, serde::Deserialize)]
 pub struct ScheduleProblem {
-    /// A sentence that names the timer or the effect, its mutation and the error.
+    /// A sentence that names the timer, the effect or the job, its mutation and the error.
     pub problem: String,
 }

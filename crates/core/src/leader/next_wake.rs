@@ -57,6 +57,7 @@ pub fn agendas_since<C: Container>(
         listing: Listing::default(),
         presence: Err(failure.clone()),
         is_ended: Err(failure.clone()),
+        jobs: Vec::new(),
     };
     let check = |mut agenda: Agenda<C::Method>| {
         let mut is_valid = |effect: &Effect<C::Method>| {

@@ -31,6 +31,7 @@ mod delays;
 mod forward;
 mod gathering;
 mod intake;
+pub(crate) mod job_board;
 mod leadership;
 mod loads;
 mod meter;
@@ -95,6 +96,7 @@ pub(crate) struct Proposer {
     pub(crate) largest_room_bytes: AtomicUsize,
     pub(crate) patch_sizes: patch_sizes::PatchSizes,
     pub(crate) unheard: unheard::UnheardErrors,
+    pub(crate) jobs: job_board::JobBoard,
     /// Whether the container's `wake`, or the timer call that it requests, fails on this leader.
     pub(crate) is_wake_failing: AtomicBool,
     /// Whether `present` or `ended`, or the call that one of them requests, fails on this leader.
@@ -129,6 +131,7 @@ impl Proposer {
             largest_room_bytes: AtomicUsize::new(0),
             patch_sizes: patch_sizes::PatchSizes::default(),
             unheard: unheard::UnheardErrors::default(),
+            jobs: job_board::JobBoard::default(),
             is_wake_failing: AtomicBool::new(false),
             is_presence_failing: AtomicBool::new(false),
             usage: Arc::default(),

@@ -375,7 +375,7 @@ impl<M: Payload + Clone> Planner<M> {
         }
         let new_plan = || Plan::new(OpenEffects::new(self.effects.clone(), room.clone()));
         let plan = self.plans.entry(room.clone()).or_insert_with(new_plan);
-        let Agenda { wake, effects, listing, presence, is_ended } = agenda;
+        let Agenda { wake, effects, listing, presence, is_ended, .. } = agenda;
         plan.set_wake(wake, now);
         plan.is_listed = false;
         if let Some(took) = listed_in {

@@ -241,11 +241,14 @@ impl<C: Container> Term<C> {
 fn alarms_of_held<C: Container>(store: &Store<C>, room: &RoomName, now: Now) -> Alarms {
     let asked = (&[Some(room.clone())][..], true);
     match agendas_since(&**store.container(), store.state(), asked, &[], now.stamps.elapsed).pop() {
-        Some(Agenda { wake: Ok(wake), effects: Ok(effects), presence: Ok(None), is_ended: Ok(false), listing })
-            if effects.is_empty() && listing.invalid.is_empty() =>
-        {
-            alarms(wake.as_ref(), None)
-        }
+        Some(Agenda {
+            wake: Ok(wake),
+            effects: Ok(effects),
+            presence: Ok(None),
+            is_ended: Ok(false),
+            listing,
+            jobs,
+        }) if effects.is_empty() && jobs.is_empty() && listing.invalid.is_empty() => alarms(wake.as_ref(), None),
         // This alarm is overdue, so the room is loaded right after its release.
         _ => Alarms { timer: Some(Due { clock: Clock::Elapsed, at_ms: 0 }), ..Alarms::default() },
     }
