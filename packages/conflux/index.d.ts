@@ -8,6 +8,7 @@
  * @module conflux
  */
 
+import type { Conditions, Indexed, Named, TablesOf } from './types/lookups.js'
 import type { EffectContext as ServerEffectContext, Server } from './types/server.js'
 import type { Mutated, SqlPart } from './types/users.js'
 import type * as timeline from './types/timeline.js'
@@ -149,9 +150,38 @@ type ArgumentsOf<Kind, Method> = Kind extends unknown
     : never
   : never
 
+/** The names of the tables of all kinds. */
+type TableName = TablesOf<Registered>['name']
+
+/** The table `Name`, as the application has registered it. */
+type TableNamed<Name> = Named<TablesOf<Registered>, Name>
+
+/** The mutations that a job can run in the rooms of the table `Name`. */
+type JobMutations<Name> = 0 extends 1 & Registered
+  ? Functions
+  : ExportOf<TableNamed<Name>['kind'], 'mutations'> & ExportOf<TableNamed<Name>['kind'], 'internalMutations'>
+
+type ExportOf<Kind, Part extends string> = Kind extends Record<Part, infer Table> ? Table : {}
+
+/** The names of the mutations that can get the counts of a job with the arguments `Args`. */
+type JobDoneName<Mutations, Args extends unknown[]> = {
+  [Name in keyof Mutations & string]: Mutations[Name] extends (
+    context: any,
+    counts: conflux.JobCounts,
+    ...args: Args
+  ) => void
+    ? Name
+    : never
+}[keyof Mutations & string]
+
+/** The last parameters of `each`, for a mutation with the arguments `Args`. */
+type JobParameters<Scheduled, Args extends unknown[]> = [] extends Args
+  ? [args?: Args, options?: conflux.JobOptions<JobDoneName<Scheduled, Args>>]
+  : [args: Args, options?: conflux.JobOptions<JobDoneName<Scheduled, Args>>]
+
 declare namespace conflux {
   /**
-   * Gives `read` and `also` the types of the application's rooms, and makes `room` a string in each context:
+   * Gives `read`, `also`, `find`, `count` and `each` the types of the application's rooms and tables, and makes `room` a string in each context:
    *
    *     declare module 'conflux' { interface Register { rooms: typeof rooms } }
    *
@@ -169,6 +199,41 @@ declare namespace conflux {
       room: Reachable<Name>,
     ): 0 extends 1 & Registered ? any : Readonly<StateOf<Target<Name>>>
   }
+
+  /**
+   * The lookups of a call in the tables of all rooms. They see the state before the call, and need a script with rooms.
+   * `docs/reference/lookups.md` has the rules and limits.
+   *
+   * With {@link Register}, TypeScript checks the table, the conditions and the index. Declare the tables with `checkedTables` or `as const`.
+   */
+  interface Lookups {
+    /**
+     * Returns the matching rows, in the order of the index. The conditions are values for the first columns of an index. The next column
+     * may have the bounds `gt`, `gte`, `lt` or `lte`.
+     */
+    find<Name extends TableName, const Where extends Conditions<TableNamed<Name>>>(
+      table: Name,
+      conditions: Indexed<TableNamed<Name>, Where, 'lookup'>,
+      options?: LookupOptions,
+    ): Row<Name>[]
+    /** Returns the number of the rows that match. It takes the same conditions as `find`. */
+    count<Name extends TableName, const Where extends Conditions<TableNamed<Name>>>(
+      table: Name,
+      conditions: Indexed<TableNamed<Name>, Where, 'lookup'>,
+      options?: LookupOptions,
+    ): number
+  }
+
+  /** The options of `find` and `count`. */
+  interface LookupOptions {
+    /** Stops after this many rows. Without it, the call fails if too many rows match. */
+    limit?: number
+    /** Reverses the order of the index. */
+    desc?: boolean
+  }
+
+  /** A row of the table `Name`, as `find` returns it: `room`, the `$` parts of the path, and the columns. A missing field is `null`. */
+  type Row<Name extends TableName> = TableNamed<Name>['row']
 
   /** A JSON value. */
   type Json =
@@ -205,7 +270,7 @@ declare namespace conflux {
    * unless the script was compiled from an ES module and declares a context. Such methods get only the caller's arguments, and use
    * `this.getProvisionalState()`: see {@link Judging}.
    */
-  interface Context<State> extends World, Reading {
+  interface Context<State> extends World, Reading, Lookups {
     /** The provisional state, against which the method validates the call. It is read-only. */
     readonly state: Readonly<State>
     /** The id of the user who calls, or `null` for an operator, a timer or the application itself. */
@@ -217,6 +282,8 @@ declare namespace conflux {
     /**
      * Queues a method of another room, which runs after this one, for the same caller and on the state before the call. All actions are
      * then applied together. If one method rejects or fails, so does the call. A call runs at most one method in each room.
+     *
+     * A script may run several mutations in one room, including its own. Each gets the state that the earlier one has left.
      */
     also<Name extends string, Method extends MethodName<Target<Name>>>(
       room: Reachable<Name>,
@@ -232,11 +299,11 @@ declare namespace conflux {
   /**
    * The first argument of a mutation. The guide is `docs/guide/scripts.md`.
    *
-   * TypeScript checks the names and arguments of `schedule` and `run` if you give their types:
+   * TypeScript checks the names and arguments of `schedule`, `run` and a job's `done` if you give their types:
    *
    *     type Call = MutationContext<State, { remind(call: Call, id: string): void }, { mail: { to: string } }>
    *
-   * `Scheduled` has the mutations that timers and effects may run. `Effects` has the type of the arguments for each kind of effect.
+   * `Scheduled` has the mutations that timers, effects and the ends of jobs may run. `Effects` has the type of the arguments for each kind of effect.
    */
   interface MutationContext<State, Scheduled = Functions, Effects = Record<string, unknown>> extends Omit<
     Context<State>,
@@ -256,7 +323,7 @@ declare namespace conflux {
         ? [args?: ArgumentsAfterContext<Scheduled[Name]>]
         : [args: ArgumentsAfterContext<Scheduled[Name]>]
     ): void
-    /** Removes the timer with this id, or the effect for which `run` has returned it. It does nothing if there is none. */
+    /** Removes the timer with this id, or the effect or job for which `run` or `each` has returned it. It does nothing if there is none. */
     cancel(id: string): void
     /**
      * Returns the time of the timer with this id, the kind of the open effect with this id, or `null` if there is neither. Ask this in
@@ -273,6 +340,44 @@ declare namespace conflux {
             options?: RunOptions<DoneName<Scheduled, Effects[Kind]>, ProgressName<Scheduled, Effects[Kind]>>,
           ]
     ): string
+    /**
+     * Starts a job once the call is committed, and returns the job's id. The job runs a mutation without a caller, once in each room that
+     * has a matching row. The conditions are values for all columns of an index. It needs a script with rooms. See `docs/reference/jobs.md`.
+     */
+    each<
+      Name extends TableName,
+      const Where extends Conditions<TableNamed<Name>>,
+      Mutation extends keyof JobMutations<Name> & string,
+    >(
+      table: Name,
+      conditions: Indexed<TableNamed<Name>, Where, 'job'>,
+      mutation: Mutation,
+      ...more: JobParameters<Scheduled, ArgumentsAfterContext<JobMutations<Name>[Mutation]>>
+    ): string
+  }
+
+  /** The options of `each`. */
+  interface JobOptions<Name = string> {
+    /** The internal mutation that runs in the starting room after the job. It gets the {@link JobCounts}, and then the job's arguments. */
+    done?: Name
+  }
+
+  /** The outcome of a job. */
+  interface JobCounts {
+    /** The number of rooms in which the mutation has succeeded. */
+    rooms: number
+    /** The number of rooms in which it has rejected. */
+    rejected: number
+  }
+
+  /** The first argument of `beforeMutation`, which can read and reject, but changes nothing. */
+  interface BeforeMutationContext<State> extends Omit<ViewContext<State>, 'state' | 'reject'>, Lookups {
+    /** The state that the mutation would get. It is read-only. */
+    readonly state: Readonly<State>
+    /** The leader's wall clock, in milliseconds since 1970. */
+    readonly time: number
+    /** Rejects the call, and does not return. The caller gets `message`, and the optional JSON in `data`. */
+    reject(message?: string, data?: Json): never
   }
 
   /** The options of `run`. */
@@ -614,6 +719,11 @@ declare namespace conflux {
     columns?: Readonly<Record<string, string>>
     /** The indexes, each as a list of columns. */
     indexes?: readonly (readonly string[])[]
+    /**
+     * The columns in which no two rows of all rooms may have the same values. A call that would add a duplicate is rejected with `message`.
+     * Each entry also declares an index. It needs a script with rooms.
+     */
+    unique?: readonly { columns: readonly string[]; message: string }[]
     /** The text columns whose words can be searched. */
     search?: readonly string[]
   }
@@ -700,6 +810,11 @@ declare namespace conflux {
     mutations?: Functions
     /** The mutations that users may not call. */
     internalMutations?: Functions
+    /**
+     * Runs before each public mutation that has a caller, also through `also`, and may reject the call. It gets the mutation's name and its
+     * unchecked arguments. Only a script can have it.
+     */
+    beforeMutation?(context: BeforeMutationContext<any>, name: string, args: readonly unknown[]): void
     /**
      * The methods by name, each a function `(context, ...args)` that gets a {@link Context}. A method runs on the leader. It returns an
      * action, returns `null` if there is nothing to do, or rejects the call.

@@ -79,7 +79,7 @@ export interface AuthKind {
   /** Returns whether the leader may remove the room. */
   ended: (state: AuthState) => boolean
   /** The table `auth`, from which the adapter reads. */
-  tables: Record<string, { from: string; columns: Record<string, 'json'>; indexes: string[][] }>
+  tables: { auth: { from: string; columns: Record<string, 'json'>; indexes: string[][] } }
 }
 
 /** Returns the kind of room that stores the records of better-auth. It admits no users. */

@@ -84,7 +84,7 @@ export function checked<const Schemas extends readonly Schema[], Context, Value>
  * - `from` must be a path that the state can have.
  * - Each column must be a `$` part of that path, a field of the entries, or of the type `roomId`.
  * - A string needs the type `text` or `name`, a number `integer` or `real`, and a boolean `boolean`. The type `json` fits every field.
- * - `indexes` and `search` must name columns of the table.
+ * - `indexes`, `unique` and `search` must name columns of the table.
  */
 export function checkedTables<State>(): <
   const Tables extends { [Name in keyof Tables]: CheckedTable<State, Tables[Name]> },

@@ -21,7 +21,7 @@ type Step<Value, Part> = unknown extends Value
       : never
 
 /** The entries that a path reaches, or `never` if the state has no such path. */
-type EntryAt<Value, Path> = Path extends ''
+export type EntryAt<Value, Path> = Path extends ''
   ? Value
   : Path extends `${infer Part}.${infer Rest}`
     ? EntryAt<Step<Value, Part>, Rest>
@@ -35,7 +35,7 @@ type KeysOf<Path> = Path extends `${infer Part}.${infer Rest}`
     : never
 
 /** The values of a column. The column `value` has an entry that is not an object. */
-type ColumnValue<Entry, Name> = unknown extends Entry
+export type ColumnValue<Entry, Name> = unknown extends Entry
   ? unknown
   : Entry extends readonly unknown[] | string | number | boolean
     ? Name extends 'value'
@@ -60,17 +60,24 @@ type CheckedColumn<Entry, Path, Name> =
       ? 'roomId' | `the entries have no field ${Name & string}`
       : 'roomId' | TypesFor<ColumnValue<Entry, Name>>
 
-type ColumnsOf<Table> = Table extends { columns: infer Columns } ? Columns : {}
+export type ColumnsOf<Table> = Table extends { columns: infer Columns } ? Columns : {}
 type IndexedColumn<Table, Path> = 'room' | KeysOf<Path> | (keyof ColumnsOf<Table> & string)
 
 /** The form that a table must have, given its own path and the names of its columns. */
 export type CheckedTable<State, Table> = Table extends { from: infer Path extends string }
   ? [EntryAt<State, Path>] extends [never]
-    ? { from: `the state has no path ${Path}`; columns?: unknown; indexes?: unknown; search?: unknown }
+    ? {
+        from: `the state has no path ${Path}`
+        columns?: unknown
+        indexes?: unknown
+        unique?: unknown
+        search?: unknown
+      }
     : {
         from: Path
         columns?: { [Name in keyof ColumnsOf<Table>]: CheckedColumn<EntryAt<State, Path>, Path, Name> }
         indexes?: readonly (readonly `${IndexedColumn<Table, Path>}${'' | ' desc'}`[])[]
+        unique?: readonly { columns: readonly IndexedColumn<Table, Path>[]; message: string }[]
         search?: readonly (keyof ColumnsOf<Table>)[]
       }
   : { from: string }

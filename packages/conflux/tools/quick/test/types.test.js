@@ -9,6 +9,7 @@ for (const [resolution, module] of Object.entries(MODULES)) {
     'types/tsconfig.json',
     'types/tsconfig.registered.json',
     'types/tsconfig.kinds.json',
+    'types/tsconfig.lookups.json',
   ]) {
     test(`${project} compiles with ${resolution} resolution`, () => {
       assert.deepEqual(

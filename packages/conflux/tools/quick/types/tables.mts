@@ -39,6 +39,7 @@ export const tables = tablesOf({
       ['room', 'points desc', 'id'],
       ['project', 'assignee'],
     ],
+    unique: [{ columns: ['project', 'serial'], message: 'That number is taken.' }],
     search: ['title'],
   },
   tags: { from: 'issues.$id.tags.$position', columns: { value: 'text' }, indexes: [['value', 'position']] },
@@ -72,6 +73,10 @@ tablesOf({ it: { from: 'issues.$id', columns: { value: 'json' } } })
 tablesOf({ it: { from: 'issues.$id', indexes: [['title']] } })
 // @ts-expect-error The field is not a column.
 tablesOf({ it: { from: 'issues.$id', columns: { title: 'text' }, search: ['assignee'] } })
+// @ts-expect-error The field is not a column.
+tablesOf({ it: { from: 'issues.$id', unique: [{ columns: ['title'], message: 'That title is taken.' }] } })
+// @ts-expect-error The message is missing.
+tablesOf({ it: { from: 'issues.$id', unique: [{ columns: ['id'] }] } })
 
 // Tables without the check keep their wide types.
 const plain = { issues: { from: 'issues.$id', columns: { title: 'text' }, indexes: [['title']] } }
