@@ -15,6 +15,9 @@ use crate::base::room::{RoomName, RoomNameError, UnknownKind};
 /// The number of rooms that one call or view may reach, including its own. `reach.js` has the same limit.
 pub const ROOMS_MAX: usize = 16;
 
+/// The number of mutations that one call may run, including its own.
+pub const MUTATIONS_MAX: usize = 64;
+
 /// The error message for `read` or `also` in a container without rooms.
 pub const NEEDS_ROOMS: &str = "the container has no rooms";
 
@@ -25,30 +28,35 @@ pub struct Reach {
     others: Vec<RoomName>,
     /// The other rooms in which a method has been queued.
     called: Vec<RoomName>,
+    /// The room of each mutation that has been queued.
+    mutated: Vec<RoomName>,
+    /// Whether the call's own function is a mutation, which further mutations may follow in its room.
+    is_mutation: bool,
 }
 
 impl Reach {
     /// Begins a call or a view in the room `own`.
     #[must_use]
     pub fn new(own: &RoomName) -> Reach {
-        Reach { own: own.clone(), others: Vec::new(), called: Vec::new() }
+        Reach { own: own.clone(), others: Vec::new(), called: Vec::new(), mutated: Vec::new(), is_mutation: false }
+    }
+
+    /// Begins the call of a mutation in the room `own`.
+    #[must_use]
+    pub fn of_mutation(own: &RoomName) -> Reach {
+        Reach { is_mutation: true, ..Reach::new(own) }
     }
 
     /// Adds a room. With `is_called`, one of its methods is to run. Returns whether the room is new.
     ///
     /// # Errors
-    /// Fails if there would be too many rooms, or a second method in one room.
-    pub fn add(&mut self, room: &RoomName, is_called: bool) -> Result<bool, String> {
-        self.admit(room, is_called).map_err(|error| error.to_string())
-    }
-
-    /// Like [`add`](Self::add), with a typed error.
-    pub(crate) fn admit(&mut self, room: &RoomName, is_called: bool) -> Result<bool, ReachError> {
+    /// Fails if there would be too many rooms, or if the method would not be the only function in its room.
+    pub fn admit(&mut self, room: &RoomName, is_called: bool) -> Result<bool, ReachError> {
         let is_new = *room != self.own && !self.others.contains(room);
         if is_new && self.others.len() + 1 >= ROOMS_MAX {
             return Err(ReachError::TooManyRooms { room: room.clone() });
         }
-        if is_called && (*room == self.own || self.called.contains(room)) {
+        if is_called && (self.runs_method_in(room) || self.runs_mutation_in(room)) {
             return Err(ReachError::SecondMethod { room: room.clone() });
         }
         self.others.extend(is_new.then(|| room.clone()));
@@ -56,9 +64,38 @@ impl Reach {
         Ok(is_new)
     }
 
-    /// Forgets that a method is to run in a room. The room still counts as reached.
+    /// Adds a room in which a mutation is to run. Returns whether the room is new.
+    ///
+    /// # Errors
+    /// Fails if there would be too many rooms or mutations, or if the room runs a method.
+    pub fn admit_mutation(&mut self, room: &RoomName) -> Result<bool, ReachError> {
+        if self.runs_method_in(room) {
+            return Err(ReachError::SecondMethod { room: room.clone() });
+        }
+        if self.mutated.len() + usize::from(self.is_mutation) >= MUTATIONS_MAX {
+            return Err(ReachError::TooManyMutations);
+        }
+        let is_new = self.admit(room, false)?;
+        self.mutated.push(room.clone());
+        Ok(is_new)
+    }
+
+    fn runs_method_in(&self, room: &RoomName) -> bool {
+        if *room == self.own { !self.is_mutation } else { self.called.contains(room) }
+    }
+
+    /// Returns whether the call already has a mutation in a room.
+    #[must_use]
+    pub fn runs_mutation_in(&self, room: &RoomName) -> bool {
+        if *room == self.own { self.is_mutation } else { self.mutated.contains(room) }
+    }
+
+    /// Forgets one function that was to run in a room. The room still counts as reached.
     pub fn withdraw(&mut self, room: &RoomName) {
         self.called.retain(|called| called != room);
+        if let Some(last) = self.mutated.iter().rposition(|mutated| mutated == room) {
+            self.mutated.remove(last);
+        }
     }
 
     /// Takes the rooms other than the own one, in the order in which they were reached.
@@ -69,7 +106,7 @@ impl Reach {
 
 /// The reason that a method or a view cannot reach another room.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ReachError {
+pub enum ReachError {
     /// The running function has no access to other rooms.
     #[error("only the methods and views of `Rooms` or `Kinds` can reach other rooms")]
     Outside,
@@ -85,9 +122,15 @@ pub(crate) enum ReachError {
     /// The call or the view has already reached [`ROOMS_MAX`] rooms.
     #[error("a call or a view may reach {ROOMS_MAX} rooms, and {room:?} would be one more")]
     TooManyRooms { room: RoomName },
-    /// The call already has a method in the room.
-    #[error("a call runs at most one function in each room, and {room:?} has one already")]
+    /// A method would share its room with another function of the call.
+    #[error(
+        "a call runs at most one function in each room that runs a method, because actions are reduced only at its end, \
+         and {room:?} has one already"
+    )]
     SecondMethod { room: RoomName },
+    /// The call already has [`MUTATIONS_MAX`] mutations.
+    #[error("a call may run {MUTATIONS_MAX} mutations, and this would be one more: pass a list to one mutation")]
+    TooManyMutations,
     /// The room's state does not have the requested type.
     #[error("the state is not a `{expected}`")]
     WrongType { expected: &'static str },

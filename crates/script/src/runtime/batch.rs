@@ -5,6 +5,7 @@
 //! errors and values that are not plain.
 
 mod mutations;
+mod parts;
 
 use std::sync::Arc;
 
@@ -15,6 +16,8 @@ use conflux_core::{BatchContext, Call, Decision, Failure, Index, NodeName, Reduc
 use rquickjs::function::{Args, IntoArgs};
 use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
+use self::mutations::RoomChange;
+use self::parts::Parts;
 use crate::base::call::{Action, Method};
 use crate::base::rules::{Growth, text_bytes_max};
 use crate::draft::ValueRefusal;
@@ -60,6 +63,8 @@ pub(crate) struct BatchRunner<'js, 'a> {
     reports_rooms: bool,
     /// Set while the running call repeats work from before an import.
     repeat: Option<schedule::Repeat>,
+    /// The changes that the running call's mutations have made so far, in the rooms in which a further one may follow.
+    changes: Vec<RoomChange<'js>>,
     seal_text: Function<'js>,
     /// The state after the calls and actions so far. While a reducer or `migrate` runs in a room, it is that room's.
     pub(crate) state: Tree,
@@ -105,6 +110,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             reaching: parts.reaching,
             reports_rooms,
             repeat: None,
+            changes: Vec::new(),
             drafts: parts.drafts,
             is_limited,
             may_refuse: is_limited,
@@ -191,65 +197,86 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         if let Some(decision) = self.screen(&call.method)? {
             return Ok((decision, 0));
         }
-        self.reaching.begin(Reacher::Call(self.reports_rooms.then_some(nth)), &self.state, room);
-        let position = PartPosition { nth, part: 0 };
         let repeated;
         (repeated, self.repeat) = schedule::repeated_call(&call.method).unzip();
-        let (own, written) = match self.script.has_mutations && schedule::is_scheduled(&call.method) {
+        let called = repeated.as_ref().unwrap_or(&call.method);
+        let is_scheduled = self.script.has_mutations && schedule::is_scheduled(&call.method);
+        let is_mutation = is_scheduled || self.kind.has_mutation(called.name());
+        self.reaching.begin(Reacher::Call { nth, is_reported: self.reports_rooms, is_mutation }, &self.state, room);
+        let position = PartPosition { nth, part: 0 };
+        let mut decided = match is_scheduled {
             true => self.run_scheduled(call, position, place, length_max)?,
-            false => self.run_method(call, repeated.as_ref().unwrap_or(&call.method), position, place, length_max)?,
+            false => self.run_method(call, called, position, place, length_max)?,
         };
-        let decided = self.run_queued(call, own, written, nth, place, length_max)?;
+        if self.reaching.queued() > 0 {
+            let mut parts = Parts::default();
+            parts.add(room, decided);
+            self.run_queued(call, &mut parts, nth, place, length_max)?;
+            decided = self.join(called, parts, length_max)?;
+        }
+        // The changes share parts with the state, which could then not be changed in place.
+        self.changes.clear();
         self.reaching.end(&self.ctx, self.drafts)?;
         Ok(decided)
     }
 
-    /// Runs the methods that `also` has queued, unless the call's `own` method has refused it, and joins their actions.
-    /// `written` is the length of the text of `own`.
+    /// Runs the functions that `also` has queued, and adds their decisions to `parts`, until one of them refuses the call.
     fn run_queued(
         &mut self,
         call: &'a Call<Method>,
-        own: ScriptDecision,
-        mut written: usize,
+        parts: &mut Parts,
         nth: usize,
         place: Index,
         length_max: usize,
-    ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let mut parts = Vec::new();
-        let mut methods = 0;
-        while let (Decision::Action(_) | Decision::Nothing, Some(method)) = (&own, self.reaching.next_call()) {
-            methods += 1;
-            if self.repeat.as_ref().zip(method.room()).is_some_and(|(repeat, room)| !repeat.scope.contains(room)) {
+    ) -> rquickjs::Result<()> {
+        let mut position = PartPosition { nth, part: 0 };
+        while parts.refusal.is_none()
+            && let Some(method) = self.reaching.next_call()
+        {
+            position.part += 1;
+            let room = method.room();
+            if self.repeat.as_ref().zip(room).is_some_and(|(repeat, room)| !repeat.scope.contains(room)) {
                 continue;
             }
-            self.select(self.script.kind(method.room()))?;
-            match self.run_method(call, &method, PartPosition { nth, part: methods }, place, length_max)? {
-                (Decision::Action(action), length) => {
-                    parts.push(action);
-                    written += length;
-                }
-                (Decision::Nothing, _) => {}
+            self.select(self.script.kind(room))?;
+            let decided = match self.run_method(call, &method, position, place, length_max)? {
                 (Decision::Failed(failure), length) => {
-                    return Ok((Decision::Failed(named(method.room().map(|room| &**room), failure)), length));
+                    (Decision::Failed(named(room.map(|room| &**room), failure)), length)
                 }
-                rejected => return Ok(rejected),
-            }
+                decided => decided,
+            };
+            parts.add(room, decided);
         }
-        let Some(room) = call.method.room().filter(|_| !parts.is_empty()) else { return Ok((own, written)) };
-        match own {
-            Decision::Action(own) => parts.insert(0, own),
+        Ok(())
+    }
+
+    /// Returns the decision of a whole call, whose own function is `called`, and the length of its text.
+    fn join(&self, called: &Method, parts: Parts, length_max: usize) -> rquickjs::Result<(ScriptDecision, usize)> {
+        let Parts { mut actions, refusal } = parts;
+        if let Some(refusal) = refusal {
+            return Ok(refusal);
+        }
+        if actions.is_empty() {
+            return Ok((Decision::Nothing, 0));
+        }
+        let room = called.room().expect("only a call in a room can queue a function");
+        match actions.iter().position(|part| part.room() == Some(room)) {
+            Some(own) => actions[..=own].rotate_right(1),
             // Its caller must get a result, and not the actions of the other rooms.
-            _ if self.script.kind(Some(room)).has_mutation(call.method.name()) => {
-                parts.insert(0, Action::of_idle_mutation(&call.method));
+            None if self.script.kind(Some(room)).has_mutation(called.name()) => {
+                actions.insert(0, Action::of_idle_mutation(called));
             }
-            _ => {}
+            None => {}
         }
-        let length = || parts.iter().map(|part| part.json().encode_utf16().count()).sum::<usize>();
+        let written: usize = actions.iter().map(|part| part.json().len()).sum();
+        let length = || actions.iter().map(|part| part.json().encode_utf16().count()).sum::<usize>();
         if written > length_max && length() > length_max {
-            let subject = format!("the parts of {}", call.method.name());
+            let subject = format!("the parts of {}", called.name());
             return Ok((Decision::Failed(self.failure(&subject, "longActions", (length(), length_max))?), 0));
         }
-        Ok((Decision::Action(Action::of_parts(room, parts)), written))
+        let is_own_only = actions.len() == 1 && actions[0].room() == Some(room);
+        let action = if is_own_only { actions.remove(0) } else { Action::of_parts(room, actions) };
+        Ok((Decision::Action(action), written))
     }
 
     /// Runs one of the methods of a call, in the selected kind.

@@ -123,6 +123,11 @@ impl ScriptKind {
         self.methods.iter().zip(&self.is_mutation).any(|(method, is_mutation)| *is_mutation && method == name)
     }
 
+    /// Returns whether `name` is one of this kind's methods, whose actions go to its reducer.
+    pub(crate) fn has_method(&self, name: &str) -> bool {
+        self.methods.iter().zip(&self.is_mutation).any(|(method, is_mutation)| !*is_mutation && method == name)
+    }
+
     pub(crate) fn place_of(&self, method: &str) -> &Option<String> {
         let nth = self.methods.iter().position(|name| name == method);
         nth.map_or(&None, |nth| &self.places[nth])

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use conflux_core::RoomName;
 use conflux_core::reach::{self, NEEDS_ROOMS, Reach};
+use conflux_core::{RoomName, level};
 use rquickjs::{Array, Ctx, Exception, Value};
 
 use crate::base::call::Method;
@@ -16,8 +16,15 @@ use crate::tree::reads::ReadSet;
 /// The kind of function that reaches rooms.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reacher {
-    /// The methods of one call, with its position in the batch if the leader is to learn of its rooms.
-    Call(Option<usize>),
+    /// The methods and mutations of one call.
+    Call {
+        /// The position of the call in its batch.
+        nth: usize,
+        /// Whether the leader is to learn of the call's rooms.
+        is_reported: bool,
+        /// Whether the call's own function is a mutation, or only changes the schedule.
+        is_mutation: bool,
+    },
     /// A view, and whether its reads are recorded.
     View { is_live: bool },
 }
@@ -64,7 +71,10 @@ impl Reaching {
     pub(crate) fn begin(&self, reacher: Reacher, rooms: &Tree, own: Option<&RoomName>) {
         if let Some(own) = self.script.get().and(own) {
             let rooms = rooms.clone();
-            let reach = Reach::new(own);
+            let reach = match reacher {
+                Reacher::Call { is_mutation: true, .. } => Reach::of_mutation(own),
+                _ => Reach::new(own),
+            };
             *self.run() = Some(ReachingRun { reacher, rooms, reach, lent: Vec::new(), queue: VecDeque::new() });
         }
     }
@@ -112,27 +122,38 @@ impl Reaching {
         Ok(Reached { rooms: reach.take_others(), reads })
     }
 
-    /// Adds a room to the run, and passes both to `work`. An error is thrown as a `TypeError` of the function `name`.
+    /// Adds a room to the run, and passes both to `work`. `called` names the function that `also` queues there. An error is thrown
+    /// as a `TypeError`.
     fn reach<T>(
         &self,
         ctx: &Ctx<'_>,
-        name: &str,
         room: &str,
+        called: Option<&str>,
         work: impl FnOnce(&Script, &mut ReachingRun, RoomName) -> T,
     ) -> rquickjs::Result<T> {
         let reach = || {
             let script = self.script.get().ok_or(NEEDS_ROOMS)?;
             let mut run = self.run();
-            let is_called = name == "also";
-            let run = run.as_mut().filter(|run| !is_called || matches!(run.reacher, Reacher::Call(_)));
+            let run = run.as_mut().filter(|run| called.is_none() || matches!(run.reacher, Reacher::Call { .. }));
             let run = run.ok_or_else(|| message(ctx, "keptContext", ()).unwrap_or_default())?;
             let room = RoomName::new(room).map_err(|error| error.to_string())?;
             script.check_room(Some(&room)).map_err(|failure| failure.message)?;
-            if let (true, Reacher::Call(Some(nth))) = (run.reach.add(&room, is_called)?, run.reacher) {
+            let admitted = match called {
+                Some(called) if !script.kind(Some(&room)).has_method(called) => {
+                    if run.reach.runs_mutation_in(&room) {
+                        level::require_newest("a further mutation in one room").map_err(|failure| failure.message)?;
+                    }
+                    run.reach.admit_mutation(&room)
+                }
+                _ => run.reach.admit(&room, called.is_some()),
+            };
+            let is_new = admitted.map_err(|error| error.to_string())?;
+            if is_new && let Reacher::Call { nth, is_reported: true, .. } = run.reacher {
                 reach::note(nth, &room);
             }
             Ok(work(script, run, room))
         };
+        let name = if called.is_some() { "also" } else { "read" };
         reach().map_err(|why: String| Exception::throw_type(ctx, &format!("{name}: {why}")))
     }
 
@@ -146,7 +167,7 @@ impl Reaching {
         let ctx = values.ctx();
         // Lending may run the garbage collector or hit a limit, so it happens outside the lock.
         let (nth, unlent) =
-            self.reach(ctx, "read", room, |script, run, room| match run.lent.iter().position(|lent| *lent == room) {
+            self.reach(ctx, room, None, |script, run, room| match run.lent.iter().position(|lent| *lent == room) {
                 Some(nth) => (nth, None),
                 None => (run.lent.len(), Some((script.state_of(&run.rooms, Some(&room)).clone(), run.reacher, room))),
             })?;
@@ -162,8 +183,8 @@ impl Reaching {
         Ok(value)
     }
 
-    /// Queues a method. `arguments` is a JSON array.
+    /// Queues a method or a mutation. `arguments` is a JSON array.
     pub(crate) fn also(&self, ctx: &Ctx<'_>, room: &str, name: &str, arguments: &str) -> rquickjs::Result<()> {
-        self.reach(ctx, "also", room, |_, run, room| run.queue.push_back(Method::of_text(name, arguments, Some(room))))
+        self.reach(ctx, room, Some(name), |_, run, room| run.queue.push_back(Method::of_text(name, arguments, Some(room))))
     }
 }

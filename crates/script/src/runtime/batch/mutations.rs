@@ -3,6 +3,9 @@
 //! A mutation changes a draft of a copy of its room's state. Its action is the difference between the two. The draft is always
 //! discarded, and the leader applies the patch as every other node does. A rejected call or a discarded run therefore leaves no
 //! trace, and a bug in the difference cannot separate the leader from its followers.
+//!
+//! A further mutation of a call in the same room continues the [`RoomChange`] of the earlier ones. Its action is again the difference
+//! from the state before the call, and replaces theirs.
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::json_patch::{Diff, Patch, TooLarge};
@@ -50,6 +53,26 @@ struct Mutated {
     result: String,
 }
 
+/// The change that one or more mutations of a call have made in one room.
+pub(super) struct RoomChange<'js> {
+    room: Option<RoomName>,
+    /// The name of the first mutation, which the action has.
+    name: String,
+    /// The edit of the state before the call, and the first result.
+    mutated: Mutated,
+    /// The requests to the schedule, in order. They are applied together, so that a further mutation continues the timer or the
+    /// repeated work of the first one.
+    requests: Vec<Value<'js>>,
+}
+
+impl Mutated {
+    /// Returns the change that `self` and `later` make together. `state` is the one that `self` has left.
+    fn followed_by(self, later: Mutated, state: &Tree) -> Mutated {
+        let edit = Edit::Whole(later.edit.applied_to(state.without_schedule()));
+        Mutated { edit, result: if self.result.is_empty() { later.result } else { self.result } }
+    }
+}
+
 fn failed(message: String) -> Failure {
     Failure { message, at: None }
 }
@@ -76,13 +99,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         if is_follower && self.has_ended(&own)? {
             return Ok((Decision::Nothing, 0));
         }
-        let Some(called) = mutation else {
-            self.begin_requests(Some(&request))?;
-            let schedule = self.drafts.lend_value(&self.ctx, own.schedule().cloned().unwrap_or_default())?;
-            let result = function(&self.ctx, "problemOf")?.call((schedule,))?;
-            let unchanged = Mutated { edit: Edit::Properties(Vec::new()), result };
-            return Ok(decided(self.action_of(&call.method, &own, &unchanged, length_max)?));
-        };
+        let Some(called) = mutation else { return self.reschedule(&call.method, &request, length_max) };
         let method = self.kind.methods.iter().position(|name| name == called.name());
         let Some(method) = method.filter(|method| self.kind.is_mutation[*method]) else {
             return Ok((Decision::Failed(failed(message(&self.ctx, "noMutation", (called.name(),))?)), 0));
@@ -90,6 +107,55 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         self.fill_context(call, room, place)?;
         let request = (!bugs::is(Bug::TimerOutlivesItsCall)).then_some(&*request);
         self.run_mutation(&MutationRun { called: &called, method, position, keeps_result: false, request, length_max })
+    }
+
+    /// Makes one request to the schedule in the room of `called`, after the call's mutations there. Returns the decision for that room.
+    pub(super) fn reschedule(
+        &mut self,
+        called: &Method,
+        request: &str,
+        length_max: usize,
+    ) -> rquickjs::Result<(ScriptDecision, usize)> {
+        let own = self.script.state_of(&self.state, called.room()).clone();
+        let earlier = self.take_change(called.room());
+        self.begin_requests(earlier.as_ref(), Some(request))?;
+        let schedule = self.drafts.lend_value(&self.ctx, own.schedule().cloned().unwrap_or_default())?;
+        let result = function(&self.ctx, "problemOf")?.call((schedule,))?;
+        let (name, edit) = match earlier {
+            Some(earlier) => (earlier.name, earlier.mutated.edit),
+            None => (called.name().to_owned(), Edit::Properties(Vec::new())),
+        };
+        let mutated = Mutated { edit, result };
+        let action = self.action_of(called, &name, &own, &mutated, length_max)?;
+        self.keep_change(called.room(), &name, mutated)?;
+        Ok(decided(action))
+    }
+
+    /// Returns a room's state as the running call's mutations have left it so far. Its schedule may be missing.
+    pub(super) fn current_state(&self, room: Option<&RoomName>) -> Tree {
+        let own = self.script.state_of(&self.state, room);
+        match self.change_in(room) {
+            Some(change) if !bugs::is(Bug::SecondAlsoSeesOldState) => {
+                change.mutated.edit.applied_to(own.without_schedule())
+            }
+            _ => own.clone(),
+        }
+    }
+
+    fn change_in(&self, room: Option<&RoomName>) -> Option<&RoomChange<'js>> {
+        self.changes.iter().find(|change| change.room.as_ref() == room)
+    }
+
+    fn take_change(&mut self, room: Option<&RoomName>) -> Option<RoomChange<'js>> {
+        let position = self.changes.iter().position(|change| change.room.as_ref() == room)?;
+        Some(self.changes.swap_remove(position))
+    }
+
+    /// Keeps the change of a room, with the present requests, for a further mutation.
+    fn keep_change(&mut self, room: Option<&RoomName>, name: &str, mutated: Mutated) -> rquickjs::Result<()> {
+        let requests = self.world.get("requests")?;
+        self.changes.push(RoomChange { room: room.cloned(), name: name.into(), mutated, requests });
+        Ok(())
     }
 
     fn has_ended(&self, own: &Tree) -> rquickjs::Result<bool> {
@@ -110,44 +176,62 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
         let keeps_result = position.part == 0;
-        let request = self.repeat.as_ref().map(Repeat::request);
+        // The requests of an earlier mutation in the room begin with the mark already.
+        let request = match self.change_in(called.room()) {
+            Some(_) => None,
+            None => self.repeat.as_ref().map(Repeat::request),
+        };
         let request = request.as_deref();
         self.run_mutation(&MutationRun { called, method, position, keeps_result, request, length_max })
     }
 
-    /// Runs a mutation, whose context is filled. Returns its decision, and the length of that decision's text.
+    /// Runs a mutation, whose context is filled. Returns the decision for its room, and the length of that decision's text.
     fn run_mutation(&mut self, run: &MutationRun<'_>) -> rquickjs::Result<(ScriptDecision, usize)> {
         let own = self.script.state_of(&self.state, run.called.room()).clone();
         if !own.is_object() {
             return self.fail(run.method, "needsObject", ());
         }
+        let room = run.called.room();
+        let state = self.current_state(room);
+        let earlier = self.take_change(room);
         let queued = self.reaching.queued();
-        let Undone { result: mut mutated, has_new_constant } = self.mutate_draft(run, &own)?;
+        let mutate = |runner: &mut Self| {
+            runner.begin_requests(earlier.as_ref(), run.request)?;
+            runner.mutate_draft(run, &state, own.schedule())
+        };
+        let Undone { result: mut mutated, has_new_constant } = mutate(self)?;
         // If the mutation has changed that constant before it stored it, the second run throws.
         if has_new_constant && self.drafts.count_second_run(run.called.name()) <= SECOND_RUNS_MAX {
             self.reaching.withdraw(queued);
-            mutated = muted(|| self.mutate_draft(run, &own))?.result;
+            mutated = muted(|| mutate(self))?.result;
         }
         let mutated = match mutated {
             Ok(mutated) => mutated,
             Err(line) => return Ok(self.refusal(run.method, &line)),
         };
-        let action = self.action_of(run.called, &own, &mutated, run.length_max)?;
+        let (first_name, mutated) = match earlier {
+            Some(earlier) => (Some(earlier.name), earlier.mutated.followed_by(mutated, &state)),
+            None => (None, mutated),
+        };
+        let name = first_name.as_deref().unwrap_or(run.called.name());
+        let action = self.action_of(run.called, name, &own, &mutated, run.length_max)?;
+        if run.position.part > 0 || self.reaching.queued() > 0 {
+            self.keep_change(room, name, mutated)?;
+        }
         Ok(decided(action.map_err(|failure| placed(failure, &self.kind.places[run.method]))))
     }
 
-    /// Calls a mutation with a new draft of `own`.
-    fn mutate_draft(&mut self, run: &MutationRun<'_>, own: &Tree) -> rquickjs::Result<Undone<Mutated, String>> {
+    /// Calls a mutation with a new draft of `state`. `schedule` is that from before the call.
+    fn mutate_draft(&mut self, run: &MutationRun<'_>, state: &Tree, schedule: Option<&Tree>) -> rquickjs::Result<Undone<Mutated, String>> {
         let ctx = self.ctx.clone();
         let drafts = self.drafts;
         self.randomness.begin_part(Turn::Method, run.position);
-        self.begin_requests(run.request)?;
         drafts.undoing_stored(&ctx, true, || {
-            let mut visible = own.without_schedule();
+            let mut visible = state.without_schedule();
             let weight = visible.weight();
             let draft = drafts.draft(&ctx, &mut visible)?;
             drafts.immer.start_mutation();
-            let mutated = self.mutate(run, &draft, own.schedule(), weight);
+            let mutated = self.mutate(run, &draft, schedule, weight);
             drafts.immer.start(false);
             if bugs::is(Bug::DraftSurvivesRejection)
                 && matches!(mutated, Ok(Err(_)))
@@ -215,13 +299,17 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
     }
 
-    /// Empties the list into which `schedule`, `cancel` and `run` put their requests. It then begins with `first`, if that is given.
-    fn begin_requests(&self, first: Option<&str>) -> rquickjs::Result<()> {
+    /// Empties the list into which `schedule`, `cancel` and `run` put their requests. It then gets those of an `earlier` change,
+    /// and `next`.
+    fn begin_requests(&self, earlier: Option<&RoomChange<'js>>, next: Option<&str>) -> rquickjs::Result<()> {
         let requests: Array<'js> = self.world.get("requests")?;
         if !requests.is_empty() {
             requests.as_object().set("length", 0)?;
         }
-        first.map_or(Ok(()), |first| requests.set(0, self.ctx.json_parse(first)?))
+        for (nth, request) in earlier.iter().flat_map(|earlier| &earlier.requests).enumerate() {
+            requests.set(nth, request.clone())?;
+        }
+        next.map_or(Ok(()), |next| requests.set(requests.len(), self.ctx.json_parse(next)?))
     }
 
     /// Returns the schedule after the requests of a mutation. It is `None` if no timer and no effect is left.
@@ -242,10 +330,12 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
     }
 
-    /// Returns the action that turns a room's state `own` into what a mutation has left, or `None` if there is nothing to do.
+    /// Returns the action that turns a room's state `own` into what the mutation `called` has left, or `None` if there is nothing
+    /// to do.
     fn action_of(
         &self,
         called: &Method,
+        action_name: &str,
         own: &Tree,
         mutated: &Mutated,
         length_max: usize,
@@ -266,7 +356,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             Err(_) => return self.refuse(name, "deepArguments", ()),
         };
 
-        let head = MutationJson::head(&quoted(name), result) + r#","patch":"#;
+        let head = MutationJson::head(&quoted(action_name), result) + r#","patch":"#;
         let start = head.len();
         // The limit counts UTF-16 code units, and each of them needs at most three bytes in UTF-8.
         let mut patch = Patch::of_mutation(head.into(), length_max.saturating_mul(3));
