@@ -89,6 +89,16 @@ const MESSAGES = {
   /** @param {string} method @param {string} args */
   wrongAlso: (method, args) =>
     `takes a room, a name to call and an array of arguments, not ${method} and ${args}`,
+  /** @param {string} table @param {string} conditions */
+  wrongLookup: (table, conditions) =>
+    `takes the name of a table and an object of conditions, not ${table} and ${conditions}`,
+  /** @param {string} path */
+  undefinedInLookup: (path) =>
+    `got undefined at ${path}: pass a value, or omit the property if you mean to do without it`,
+  /** @param {string} column */
+  boundsFromData: (column) =>
+    `got an object from an argument or from stored data as the condition for ${stringify(column)}. ` +
+    'Pass a string, a number, a boolean or null. For a range, write the bounds in the call, as in { gte: range.gte }',
   keptContext: () => 'it works only while its call or view runs',
   clockInView: () => 'in a view: it runs only when the state changes; let a call store the value',
 

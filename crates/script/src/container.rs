@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::edition::EDITION_BYTES_MAX;
+use conflux_core::lookups::AwakeRooms;
 use conflux_core::room_access::{ROOMS_CHANGED, changed_rooms, mark_saved, without_mark};
 use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
 use conflux_core::tables::{Replacements, replacements};
@@ -416,6 +417,11 @@ impl Runtime<Self> for ScriptContainer {
         };
         Ok(rooms.iter().flat_map(of_room).collect())
     }
+
+    fn awake_rooms(&self, state: &ScriptState) -> Option<Arc<dyn AwakeRooms>> {
+        let script = &self.engine.script;
+        script.has_rooms.then(|| script.awake_rooms(state.tree()))
+    }
 }
 
 impl Container for ScriptContainer {
@@ -576,12 +582,7 @@ impl Container for ScriptContainer {
     }
 
     fn tables(&self) -> Vec<Table> {
-        let script = &self.engine.script;
-        let tables = script.kinds.iter().flat_map(|kind| {
-            let name = kind.nth.map(|nth| script.named_kinds[nth].name.as_str());
-            kind.declared.tables.iter().map(move |table| table.clone().of_kind(name))
-        });
-        tables.collect()
+        self.engine.script.tables.clone()
     }
 
     fn users(&self) -> Users<ScriptState, Method> {

@@ -158,6 +158,17 @@ impl Drafts {
         engine.is_array(&held) || self.view(&held).is_some_and(TreeView::is_list)
     }
 
+    /// Returns whether `value` is a part of a state, or a shallow copy of one.
+    pub(crate) fn is_of_state(&self, value: &Value<'_>) -> bool {
+        let held = JsEngine::of(value.ctx()).hold_value(value);
+        self.view(&held).is_some()
+    }
+
+    /// Stops the running code if it has exceeded a limit. The script cannot catch that error.
+    pub(crate) fn check_limits(&self, ctx: &Ctx<'_>) -> rquickjs::Result<()> {
+        if self.watch.stops() { Err(JsEngine::of(ctx).throw_interrupted().into()) } else { Ok(()) }
+    }
+
     /// Returns the part of the state that `value` shows, if it is a read-only view.
     pub(crate) fn stored(&self, value: &Value<'_>) -> Option<Tree> {
         let held = JsEngine::of(value.ctx()).hold_value(value);

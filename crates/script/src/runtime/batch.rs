@@ -345,7 +345,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let (caller, claims) = match call.method.requester().caller() {
             Some(caller) => {
                 let id = rquickjs::String::from_str(self.ctx.clone(), caller.id())?;
-                (id.into_value(), self.read_action(caller.claims_json())?)
+                (id.into_value(), self.read_sealed(caller.claims_json())?)
             }
             None => (Value::new_null(self.ctx.clone()), Value::new_null(self.ctx.clone())),
         };
@@ -411,13 +411,32 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
     }
 
     fn read_arguments(&self, text: &str) -> rquickjs::Result<Vec<Value<'js>>> {
-        match self.drafts.arguments(&self.ctx, text) {
-            Some(arguments) => Ok(arguments),
+        let arguments: Vec<Value<'js>> = match self.drafts.arguments(&self.ctx, text) {
+            Some(arguments) => arguments,
             None => {
                 self.forget_why()?;
-                self.ctx.json_parse(text)?.get::<Array>()?.iter().collect()
+                self.ctx.json_parse(text)?.get::<Array>()?.iter().collect::<rquickjs::Result<_>>()?
             }
+        };
+        self.note_bounds(text, &arguments)?;
+        Ok(arguments)
+    }
+
+    /// Parses a caller's data, and freezes it.
+    fn read_sealed(&self, text: &str) -> rquickjs::Result<Value<'js>> {
+        let value = self.read_action(text)?;
+        self.note_bounds(text, std::slice::from_ref(&value))?;
+        Ok(value)
+    }
+
+    /// Keeps lookups from taking the objects in `values`, which were parsed from `text`, for bounds.
+    fn note_bounds(&self, text: &str, values: &[Value<'js>]) -> rquickjs::Result<()> {
+        if self.script.tables.is_empty() || !values.iter().any(Value::is_object) {
+            return Ok(());
         }
+        // A key may also be written with escapes.
+        let may_have_bounds = ["\"gt", "\"lt", "\\u"].into_iter().any(|start| text.contains(start));
+        if may_have_bounds { function(&self.ctx, "noteBounds")?.call((values.to_vec(),)) } else { Ok(()) }
     }
 
     fn read_action(&self, text: &str) -> rquickjs::Result<Value<'js>> {

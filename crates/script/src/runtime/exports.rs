@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use conflux_core::lookups::UniqueRule;
 use conflux_core::reason::{Reason, STOPPED};
 use conflux_core::runtime::Reader;
 use conflux_core::tables::Declared;
-use conflux_core::{Failure, RoomKind, overrun};
+use conflux_core::{Failure, RoomKind, Table, overrun};
 use rquickjs::function::IntoArgs;
 use rquickjs::{Ctx, Exception, Function, Object, Value};
 
@@ -24,6 +25,10 @@ pub(crate) struct Script {
     pub(crate) kinds: Vec<ScriptKind>,
     /// The descriptions of `kinds`. Empty unless the script exports kinds of room.
     pub(crate) named_kinds: Vec<RoomKind>,
+    /// The tables of all kinds, each with its kind.
+    pub(crate) tables: Vec<Table>,
+    /// The `unique` declarations of `tables`.
+    pub(crate) unique_rules: Vec<UniqueRule>,
     /// The exported version. With kinds, the default is the highest of theirs.
     pub(crate) version: u32,
     /// Whether the script exports `sortRoom`.

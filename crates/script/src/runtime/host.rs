@@ -16,6 +16,7 @@ use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
 use crate::runtime::console::Console;
 use crate::runtime::exports::message;
+use crate::runtime::lookups::Lookups;
 use crate::runtime::reach::Reaching;
 use crate::source::Sources;
 use crate::source::spread;
@@ -171,6 +172,9 @@ pub(crate) fn object<'js>(
     let rooms = reaching.clone();
     let also = move |ctx: Ctx<'js>, room: String, name: String, text: String| rooms.also(&ctx, &room, &name, &text);
     host.set("also", barrier::function(ctx, also)?)?;
+    Lookups { reaching: reaching.clone(), watch: watch.clone(), drafts: drafts.clone() }.add_to(&host)?;
+    let known = drafts.clone();
+    host.set("isOfState", barrier::function(ctx, move |value: Value<'js>| known.is_of_state(&value))?)?;
     let begun = randomness.clone();
     host.set("begin", barrier::function(ctx, move |turn: u8| begun.begin(Turn::of(turn), 0))?)?;
     let running = randomness.clone();

@@ -5,6 +5,7 @@ use std::iter::repeat_n;
 use std::sync::Arc;
 
 use conflux_core::RoomKind;
+use conflux_core::lookups::UniqueRule;
 use conflux_core::runtime::Reader;
 use rquickjs::context::EvalOptions;
 use rquickjs::loader::{ImportAttributes, Loader, Resolver};
@@ -95,6 +96,9 @@ enum ExportsError {
     /// One of its kinds of rooms.
     #[error("the kind {name:?}: {problem}")]
     Kind { name: String, problem: String },
+    /// A table of a container without rooms has `unique`.
+    #[error("the table {table:?} has \"unique\", which needs rooms: export `rooms`, or check the value in the mutation")]
+    UniqueWithoutRooms { table: String },
 }
 
 /// Validates a script's exports. Returns the script, or the problem.
@@ -113,6 +117,7 @@ fn adopt<'js>(
     }
     let mut kinds = Vec::new();
     let mut named_kinds = Vec::new();
+    let mut tables = Vec::new();
     for described in adopted.get::<_, Vec<Object<'js>>>("kinds")? {
         let name: Option<String> = described.get("name")?;
         let kind = match (adopt_kind(ctx, drafts, &described, name.as_ref().map(|_| kinds.len()))?, &name) {
@@ -120,16 +125,24 @@ fn adopt<'js>(
             (Err(problem), Some(name)) => return Ok(Err(ExportsError::Kind { name: name.clone(), problem })),
             (Err(problem), None) => return Ok(Err(ExportsError::Container(problem))),
         };
+        tables.extend(kind.declared.tables.iter().map(|table| table.clone().of_kind(name.as_deref())));
         named_kinds
             .extend(name.map(|name| RoomKind::new(name, kind.version, kind.methods.clone(), kind.views.clone())));
         kinds.push(kind);
     }
     let version = adopted.get::<_, Option<u32>>("version")?.or(kinds.iter().map(|kind| kind.version).max());
+    let has_rooms: bool = adopted.get("hasRooms")?;
+    let unique_rules = UniqueRule::all_of(&tables);
+    if !has_rooms && let Some(rule) = unique_rules.first() {
+        return Ok(Err(ExportsError::UniqueWithoutRooms { table: rule.table.name.clone() }));
+    }
     Ok(Ok(Script {
-        has_rooms: adopted.get("hasRooms")?,
+        has_rooms,
         has_mutations: kinds.iter().any(|kind| kind.is_mutation.contains(&true)),
         kinds,
         named_kinds,
+        tables,
+        unique_rules,
         version: version.unwrap_or(1),
         has_sorter: adopted.get::<_, Option<bool>>("hasSorter")? == Some(true),
         sorter_place: adopted.get("sorterPlace")?,

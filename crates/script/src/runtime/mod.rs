@@ -8,6 +8,7 @@ pub(crate) mod heap;
 pub(crate) mod hooks;
 pub(crate) mod host;
 pub(crate) mod load;
+mod lookups;
 pub(crate) mod reach;
 pub(crate) mod rooms;
 mod schedule;

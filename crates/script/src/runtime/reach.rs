@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use conflux_core::lookups::Seeker;
 use conflux_core::reach::{self, NEEDS_ROOMS, Reach};
 use conflux_core::{RoomName, level};
 use rquickjs::{Array, Ctx, Exception, Value};
@@ -76,6 +77,22 @@ impl Reaching {
                 _ => Reach::new(own),
             };
             *self.run() = Some(ReachingRun { reacher, rooms, reach, lent: Vec::new(), queue: VecDeque::new() });
+        }
+    }
+
+    /// Returns the script, if it has rooms.
+    pub(crate) fn script(&self) -> Option<&Script> {
+        self.script.get()
+    }
+
+    /// Returns the running call as one that searches the state before it. Returns `None` if no call is running.
+    pub(crate) fn seeker(&self) -> Option<Seeker> {
+        let script = self.script.get()?;
+        match self.run().as_ref()? {
+            ReachingRun { reacher: Reacher::Call { nth, .. }, rooms, .. } => {
+                Some(Seeker { rooms: script.awake_rooms(rooms), nth: *nth })
+            }
+            ReachingRun { reacher: Reacher::View { .. }, .. } => None,
         }
     }
 

@@ -1,10 +1,13 @@
 //! Finds the state that a script's function sees: that of one room, or the whole state of a script without rooms.
 
+use std::sync::Arc;
+
+use conflux_core::lookups::AwakeRooms;
 use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use conflux_core::{Failure, PayloadError, RoomName, room_kind};
 
 use crate::runtime::exports::{Script, ScriptKind};
-use crate::tree::{self, Name, ObjectBuilder, Tree};
+use crate::tree::{self, Name, ObjectBuilder, RoomTrees, Tree};
 
 impl Script {
     /// Checks that a call, action or view has a room if and only if the script has rooms, and that the room has a kind
@@ -51,6 +54,11 @@ impl Script {
     /// Returns a room's state as the script's functions and tables see it.
     pub(crate) fn visible(&self, own: &Tree) -> Tree {
         if self.has_mutations { own.without_schedule() } else { own.clone() }
+    }
+
+    /// Returns the state of a script with rooms as lookups search it, in constant time.
+    pub(crate) fn awake_rooms(&self, state: &Tree) -> Arc<dyn AwakeRooms> {
+        Arc::new(RoomTrees { rooms: state.clone(), hides_schedule: self.has_mutations })
     }
 
     /// Returns the name and state of each room. For a script without rooms, returns the whole state without a name.

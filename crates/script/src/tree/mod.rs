@@ -3,6 +3,7 @@
 //! Unshared parts are changed in place. An object takes little more memory than its JSON: objects with the same keys
 //! share them ([`keys`]), and a value takes 16 bytes.
 
+mod awake_rooms;
 mod diff;
 mod edit;
 mod entries;
@@ -22,6 +23,7 @@ use conflux_core::json_patch::Diff;
 use smallvec::SmallVec;
 use triomphe::{Arc, ThinArc};
 
+pub(crate) use awake_rooms::RoomTrees;
 pub(crate) use edit::Edit;
 pub(crate) use json::{push_number, push_quoted, read};
 pub(crate) use keys::Name;

@@ -14,7 +14,7 @@ const lend = (context, functions) => {
   for (const name of keys(functions)) defineProperty(context, name, { value: functions[name], enumerable: true });
   return Object.seal(context);
 };
-const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0, caller: null, claims: null, room: null }, { random, uuid, reject, read, also });
+const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0, caller: null, claims: null, room: null }, { random, uuid, reject, read, also, find, count });
 const reducerContext = lend({ index: 0, time: 0, elapsed: 0, origin: '' }, { random, uuid });
 const samplerContext = lend({}, { random });
 
@@ -25,7 +25,7 @@ const plainThis = freeze({
     throw new TypeError('a method cannot know the committed state; this.getProvisionalState() is what it is judged on');
   },
 });
-for (const lent of [plainThis.getProvisionalState, plainThis.getState, random, uuid, reject, read, also]) {
+for (const lent of [plainThis.getProvisionalState, plainThis.getState, random, uuid, reject, read, also, find, count]) {
   if (lent.prototype !== undefined) freeze(lent.prototype);
   freeze(lent);
 }

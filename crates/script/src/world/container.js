@@ -62,6 +62,7 @@ function adoptContainer(source, file) {
   }
   hasViews = rules.isTableOfFunctions(source.views) && keys(source.views).length > 0 || rules.declares(source, 'selects');
   hasEffects = typeof source.effects === 'function' && rules.isTableOfFunctions(source.internal);
+  hasTables = rules.declares(source, 'tables');
   if (file !== null) adoptRooms(source, file.allowsRooms);
   plain = isPlain && !hasMutations && !wasModule(source, table, isMarked);
   const found = [...keys(table), ...keys(mutations)];
@@ -166,6 +167,7 @@ function takesContext(text) {
 // Whether these names are a context's, and one of them hardly an argument's.
 function isOfContext(names) {
   if (hasRooms) names = names.replace(/\b(?:room|read|also)\b/g, 'state');
+  if (hasRooms && hasTables) names = names.replace(/\b(?:find|count)\b/g, 'state');
   if (hasViews || hasRooms || hasEffects) names = names.replace(/\b(?:caller|claims|uuid)\b/g, 'state');
   return matches(/(?:^|[\s,])(?:state|elapsed|random|reject)\s*(?:[:=,]|$)/, names)
     && matches(/^\s*(?:(?:state|time|elapsed|random|reject|origin|index)\s*(?:[:=][^,]*)?(?:,\s*|$))+$/, names);

@@ -4,7 +4,7 @@ const WAKE = 0, EFFECTS = 1;
 const HOOK_NAMES = keys(rules.HOOKS);
 let hooks = [], hasHooks = [], hookPlaces = [];
 const hookReader = { get names() { return names; }, show };
-let hasRooms = false, hasEffects = false;
+let hasRooms = false, hasEffects = false, hasTables = false;
 
 const warn = (text) => host.log(1, text.toWellFormed(), '');
 

@@ -46,7 +46,7 @@ function mutationContext(state, before) {
   scheduleBefore = before;
   const { time, elapsed, origin, index, caller, claims, room } = methodContext;
   const { schedule, cancel, pending, run } = planning;
-  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also, schedule, cancel, pending, run };
+  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also, find, count, schedule, cancel, pending, run };
 }
 
 const updateSchedule = (draft) => scheduling.applyRequests(draft, requests, time);

@@ -11,7 +11,7 @@ let wasUserRead = false;
 
 function copyContext() {
   const { state, time, elapsed, origin, index, caller, claims, room } = methodContext;
-  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also };
+  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also, find, count };
 }
 
 // Adds the views, and appends the internal methods to the public ones.

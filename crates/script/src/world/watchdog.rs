@@ -20,6 +20,9 @@ const LONG: Duration = Duration::from_millis(1);
 /// never stops code that the clock would allow.
 const COUNTED: Duration = Duration::from_micros(20);
 
+/// When steps are counted, a lookup is charged as one interrupt check, and as one more for this many rows.
+const ROWS_PER_CHECK: usize = 64;
+
 /// The limit of CPU time that still applies when steps are counted, because some steps are slow.
 const COUNTED_CPU_MAX: Duration = Duration::from_secs(20);
 
@@ -48,6 +51,11 @@ struct WatchedRun {
     is_reported: bool,
     /// Number of interrupt checks so far.
     asked: u32,
+    /// The real time of the longest lookup, which does not count toward the limit. That lookup may have brought the tables up to
+    /// date with the changes of other calls, or the machine may have stalled.
+    longest_lookup: Duration,
+    /// The real time of all other lookups. It includes their waits for the disk, which take no CPU time.
+    other_lookups: Duration,
     /// Number of times that the code was interrupted. More than one means that an interrupt was swallowed.
     stops: u32,
     is_late: bool,
@@ -105,6 +113,8 @@ impl WatchedRun {
             limit,
             is_reported: false,
             asked: 0,
+            longest_lookup: Duration::ZERO,
+            other_lookups: Duration::ZERO,
             stops: 0,
             is_late: false,
             is_shielded: false,
@@ -130,6 +140,25 @@ impl ScriptWatchdog {
         let done = self.memory.without_bound(work);
         self.task().is_shielded = false;
         done
+    }
+
+    /// Runs a lookup, and adds its real time to the run.
+    pub(crate) fn time_lookup<T>(&self, lookup: impl FnOnce() -> T) -> T {
+        let stopwatch = CpuStopwatch::start();
+        let found = lookup();
+        let time = stopwatch.elapsed();
+        let mut task = self.task();
+        let longest = task.longest_lookup;
+        task.other_lookups += time.min(longest);
+        task.longest_lookup = time.max(longest);
+        found
+    }
+
+    /// Adds the rows that a lookup has visited to the counted steps.
+    pub(crate) fn count_rows(&self, rows: usize) {
+        let checks = u32::try_from(rows / ROWS_PER_CHECK).unwrap_or(u32::MAX);
+        let mut task = self.task();
+        task.asked = task.asked.saturating_add(checks);
     }
 
     /// The interrupt handler. Returns whether the running code must stop.
@@ -165,7 +194,7 @@ impl ScriptWatchdog {
     fn is_late(&self, task: &WatchedRun) -> bool {
         task.limit.is_some_and(|limit| match self.counts {
             true => COUNTED.saturating_mul(task.asked) >= limit,
-            false => task.started.has_worked(limit),
+            false => task.other_lookups >= limit || task.started.has_worked(limit.saturating_add(task.longest_lookup)),
         })
     }
 
