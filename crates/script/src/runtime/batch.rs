@@ -6,6 +6,7 @@
 
 mod mutations;
 mod parts;
+mod unique;
 
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::rooms::{key, named, read_room};
 use crate::runtime::schedule;
 use crate::tree::{ObjectBuilder, Tree};
-use crate::world::watchdog::Turn;
+use crate::world::watchdog::{ScriptWatchdog, Turn};
 
 /// The result of running one method: an action, nothing to do, a rejection or a failure.
 pub(crate) type ScriptDecision = Decision<Action, Reject>;
@@ -59,6 +60,7 @@ pub(crate) struct BatchRunner<'js, 'a> {
     kind: &'a ScriptKind,
     randomness: &'a Randomness,
     reaching: &'a Reaching,
+    watch: &'a ScriptWatchdog,
     /// Whether the leader is to learn of the rooms that calls reach.
     reports_rooms: bool,
     /// Set while the running call repeats work from before an import.
@@ -108,6 +110,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             kind,
             randomness: parts.randomness,
             reaching: parts.reaching,
+            watch: parts.watch,
             reports_rooms,
             repeat: None,
             changes: Vec::new(),
@@ -128,7 +131,8 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
     }
 
     /// Runs the methods of `calls` in order and appends the results to `outcomes`. If `reduces` is set, also applies
-    /// each action. An error means that the current call was aborted, as by a limit; earlier results stay valid.
+    /// each action. Otherwise the state must be discarded afterwards. An error means that the current call was aborted, as by a
+    /// limit; earlier results stay valid.
     pub(crate) fn decide(
         &mut self,
         calls: &'a [Call<Method>],
@@ -142,14 +146,11 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         for (nth, call) in (start.first..).zip(calls) {
             let (mut decision, mut written) = self.judge(call, nth, place, length_max)?;
             if let Decision::Action(action) = &decision
-                && reduces
+                && (reduces || self.changes_unique_tables(action))
             {
-                match self.reduce(action, nth, place, call.origin.node())? {
+                match self.reduce_checked(action, nth, place, call.origin.node())? {
                     Ok(()) => place = place.next(),
-                    Err(failure) => {
-                        written = failure.message.len();
-                        decision = Decision::Failed(failure);
-                    }
+                    Err(refusal) => (decision, written) = refusal.into_decision(),
                 }
             }
             // The caller runs the replacement, because it must also do so after a limit has stopped a call.
