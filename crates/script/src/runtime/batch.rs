@@ -4,6 +4,7 @@
 //! called from here at the same stack depth. This crate's own JavaScript (`batch.js`) handles rare cases, such as
 //! errors and values that are not plain.
 
+mod change;
 mod mutations;
 mod parts;
 mod unique;
@@ -17,7 +18,7 @@ use conflux_core::{BatchContext, Call, Decision, Failure, Index, NodeName, Reduc
 use rquickjs::function::{Args, IntoArgs};
 use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
-use self::mutations::RoomChange;
+use self::change::RoomChange;
 use self::parts::Parts;
 use crate::base::call::{Action, Method};
 use crate::base::rules::{Growth, text_bytes_max};

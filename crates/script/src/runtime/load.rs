@@ -97,7 +97,9 @@ enum ExportsError {
     #[error("the kind {name:?}: {problem}")]
     Kind { name: String, problem: String },
     /// A table of a container without rooms has `unique`.
-    #[error("the table {table:?} has \"unique\", which needs rooms: export `rooms`, or check the value in the mutation")]
+    #[error(
+        "the table {table:?} has \"unique\", which needs rooms: export `rooms`, or check the value in the mutation"
+    )]
     UniqueWithoutRooms { table: String },
 }
 

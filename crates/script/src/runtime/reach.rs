@@ -202,6 +202,8 @@ impl Reaching {
 
     /// Queues a method or a mutation. `arguments` is a JSON array.
     pub(crate) fn also(&self, ctx: &Ctx<'_>, room: &str, name: &str, arguments: &str) -> rquickjs::Result<()> {
-        self.reach(ctx, room, Some(name), |_, run, room| run.queue.push_back(Method::of_text(name, arguments, Some(room))))
+        self.reach(ctx, room, Some(name), |_, run, room| {
+            run.queue.push_back(Method::of_text(name, arguments, Some(room)))
+        })
     }
 }

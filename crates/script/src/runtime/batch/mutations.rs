@@ -14,6 +14,7 @@ use conflux_core::{Call, Decision, Failure, Index, RoomName};
 use rquickjs::function::{Args, IntoArgs};
 use rquickjs::{Array, Object, Value};
 
+use super::change::{Mutated, RoomChange};
 use super::{BatchRunner, ScriptDecision, number};
 use crate::base::call::{Action, Method};
 use crate::base::json::quoted;
@@ -43,34 +44,6 @@ struct MutationRun<'a> {
     /// The JSON of a change to the schedule that precedes the mutation's own.
     request: Option<&'a str>,
     length_max: usize,
-}
-
-/// The values that a mutation has left.
-struct Mutated {
-    /// The change of the state, without its schedule.
-    edit: Edit,
-    /// The JSON of the result, or an empty text.
-    result: String,
-}
-
-/// The change that one or more mutations of a call have made in one room.
-pub(super) struct RoomChange<'js> {
-    room: Option<RoomName>,
-    /// The name of the first mutation, which the action has.
-    name: String,
-    /// The edit of the state before the call, and the first result.
-    mutated: Mutated,
-    /// The requests to the schedule, in order. They are applied together, so that a further mutation continues the timer or the
-    /// repeated work of the first one.
-    requests: Vec<Value<'js>>,
-}
-
-impl Mutated {
-    /// Returns the change that `self` and `later` make together. `state` is the one that `self` has left.
-    fn followed_by(self, later: Mutated, state: &Tree) -> Mutated {
-        let edit = Edit::Whole(later.edit.applied_to(state.without_schedule()));
-        Mutated { edit, result: if self.result.is_empty() { later.result } else { self.result } }
-    }
 }
 
 fn failed(message: String) -> Failure {
@@ -210,7 +183,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             Err(line) => return Ok(self.refusal(run.method, &line)),
         };
         let (first_name, mutated) = match earlier {
-            Some(earlier) => (Some(earlier.name), earlier.mutated.followed_by(mutated, &state)),
+            Some(earlier) => (Some(earlier.name), earlier.mutated.followed_by(&mutated, &state)),
             None => (None, mutated),
         };
         let name = first_name.as_deref().unwrap_or(run.called.name());
@@ -222,7 +195,12 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
     }
 
     /// Calls a mutation with a new draft of `state`. `schedule` is that from before the call.
-    fn mutate_draft(&mut self, run: &MutationRun<'_>, state: &Tree, schedule: Option<&Tree>) -> rquickjs::Result<Undone<Mutated, String>> {
+    fn mutate_draft(
+        &mut self,
+        run: &MutationRun<'_>,
+        state: &Tree,
+        schedule: Option<&Tree>,
+    ) -> rquickjs::Result<Undone<Mutated, String>> {
         let ctx = self.ctx.clone();
         let drafts = self.drafts;
         self.randomness.begin_part(Turn::Method, run.position);

@@ -69,10 +69,7 @@ impl<'a> BatchRunner<'_, 'a> {
 
     /// Looks up the unique values that an action has added to the state `before`.
     fn check_unique(&self, before: &Tree, action: &Action, nth: usize) -> Result<(), ActionRefusal> {
-        let mut rooms = Vec::from_iter(action.in_each_room().iter().filter_map(Action::room));
-        if bugs::is(Bug::UniqueSkipsQueued) {
-            rooms.retain(|room| Some(*room) == action.room());
-        }
+        let rooms = Vec::from_iter(action.in_each_room().iter().filter_map(Action::room));
         let before = self.script.awake_rooms(before);
         let after = Seeker { rooms: self.script.awake_rooms(&self.state), nth };
         match self.watch.time_lookup(|| broken_rule(&self.script.unique_rules, &*before, &after, &rooms)) {
