@@ -433,6 +433,20 @@ declare namespace conflux {
     reject(message?: string, data?: Json): never
   }
 
+  /** The argument of `sample`, which generates a call for `conflux sim`. */
+  interface SampleContext<State> extends Reading {
+    /** The latest committed state of the call's room. Other calls may change it before this call runs. */
+    readonly state: Readonly<State>
+    /** The room of the call, or `null` if the container has no rooms. With {@link Register}, its type is `string`. */
+    readonly room: OwnRoom
+    /** The id of the user who makes the call if it is public, or `null` for an operator. */
+    readonly caller: string | null
+    /** The claims of that user, or `null` for an operator. */
+    readonly claims: Claims | null
+    /** Returns a random number from 0 to less than 1, which follows from the simulation's seed. */
+    random(): number
+  }
+
   /** A user whom the application has authenticated. */
   interface User {
     /** The user's id: 1 to 512 bytes. */
@@ -767,7 +781,7 @@ declare namespace conflux {
     /** Converts a state of the given earlier version. With rooms, it gets one room at a time. See `docs/guide/changing-a-container.md`. */
     migrate?: (state: any, version: number) => unknown
     /** Returns a random call `[name, ...args]` for `conflux sim`, or `null`. A node does not use it. */
-    sample?: (context: { random(): number }) => readonly unknown[] | null
+    sample?: (context: SampleContext<State>) => readonly unknown[] | null
     /** Changes all that a user must not know, for the leak check of `conflux sim`. A node does not use it. */
     disguise?: (
       state: State,

@@ -168,4 +168,6 @@ export type EffectOutcome<Result = Json> =
 export type Effects<State> = (state: Frozen<State>) => { readonly [id: string]: Effect }
 
 /** Generates a call for a simulation: a method's name and its arguments, or null to skip this call. */
-export type Sample = (context: Pick<Context, 'random'>) => [name: string, ...args: Json[]] | null
+export type Sample<State = any> = (
+  context: Pick<MethodContext<State>, 'state' | 'room' | 'caller' | 'claims' | 'read' | 'random'>,
+) => [name: string, ...args: Json[]] | null

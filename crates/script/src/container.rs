@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use conflux_core::container::SampleScene;
 use conflux_core::edition::EDITION_BYTES_MAX;
 use conflux_core::lookups::AwakeRooms;
 use conflux_core::room_access::{ROOMS_CHANGED, changed_rooms, mark_saved, without_mark};
@@ -604,17 +605,23 @@ impl Container for ScriptContainer {
         Method::from_call(name, arguments)
     }
 
-    /// Calls the script's `sample({ random })` within the limits of a method. Without that export, picks a random
-    /// method and generates as many arguments as its function declares.
+    /// Generates an operator's call from the initial state.
     fn sample(&self, random: &mut Random) -> Result<Option<Method>, String> {
+        let mut choose_room = |drawn: &RoomName, _: &mut Random| drawn.clone();
+        self.sample_in(SampleScene { state: &self.initial, caller: None, choose_room: &mut choose_room }, random)
+    }
+
+    /// Calls the script's `sample` within the limits of a method. Without that export, picks a random method and generates as
+    /// many arguments as its function declares.
+    fn sample_in(&self, scene: SampleScene<'_, ScriptState>, random: &mut Random) -> Result<Option<Method>, String> {
+        let SampleScene { state, caller, choose_room } = scene;
         let script = &self.engine.script;
-        let sample = |room: Option<&RoomName>, random: &mut Random| {
-            // An internal method may then be half of a change, and a room often belongs to one user.
+        let mut sample = |drawn: Option<&RoomName>, random: &mut Random| {
+            let room = drawn.map(|drawn| choose_room(drawn, random));
+            // An internal method may then be half of a change.
             let uses_also = room.is_some() && self.sources.call_also();
-            let method = self.engine.sample(script.kind(room), !uses_also, random).map_err(|it| it.to_string())?;
-            let of_user = room.filter(|_| uses_also && !script.named_kinds.is_empty() && random.below(2) == 0);
-            let of_user = of_user.and_then(|room| format!("{}/u{}", room.kind(), 1 + random.below(3)).parse().ok());
-            Ok(method.map(|method| method.with_room(of_user.as_ref().or(room))))
+            let method = self.engine.sample(state.tree(), room.as_ref(), caller, !uses_also, random);
+            method.map(|method| Some(method?.with_room(room.as_ref()))).map_err(|failure| failure.to_string())
         };
         match script.has_rooms {
             true => room_kind::sample_call(&script.named_kinds, random, |room, random| sample(Some(room), random)),

@@ -20,9 +20,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Two more exports are for development. `invariant(state)` checks what must always hold. `sample({ random })`
-//! generates a call for a simulation, as `[name, ...arguments]` or `null`. Without `sample`, random methods are
-//! called with random arguments.
+//! Two more exports are for development. `invariant(state)` checks what must always hold. `sample(context)`
+//! generates a call for a simulation, as `[name, ...arguments]` or `null`. Its context has `state`, `room`, `caller`,
+//! `claims`, `read` and `random`. Without `sample`, random methods are called with random arguments.
 //!
 //! With `export const rooms = true`, the state is an object of rooms by name. Each call names its room, and the
 //! script sees only that room's state. With `export const rooms = { lobby, table }`, each kind of room has its own container.

@@ -524,7 +524,7 @@ async fn serves(world: &Arc<World>, at: usize, nth: u64, node: &Node<Observed>) 
     // The call must not depend on the preceding schedule, or each shrinking step would end with a different call.
     let number = 10_000 * at as u64 + nth;
     let tag = TAGS_AT_THE_END + 2 * number;
-    let Some(method) = callers::method(world, tag, 0, &mut world.random(9_000_000 + number)) else { return true };
+    let Some(method) = callers::generate_alone(world, tag, &mut world.random(9_000_000 + number)) else { return true };
     let opening = world.known().slots[at].opening;
     let number = world.began(&method, at, opening, None);
     let answer = world.perform(node, method).timeout(Duration::from_secs(2)).await;

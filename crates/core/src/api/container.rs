@@ -14,6 +14,8 @@ pub use crate::api::calls::{BatchContext, Call, Decision, Reduction};
 use crate::api::effects::{Bookmark, Effects, Listing};
 use crate::api::reject::Reject;
 use crate::api::room_access::RoomAccess;
+#[doc(hidden)]
+pub use crate::api::sample_scene::SampleScene;
 use crate::api::table_reader::{AwakeRooms, LookupError};
 use crate::api::table_rows::{Replacements, replacements};
 use crate::api::tables::Table;
@@ -193,6 +195,23 @@ pub trait Container: Send + Sync + 'static {
     /// Returns a message if no call can be generated.
     fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {
         Self::Method::sample(random).map(Some).map_err(|error| error.to_string())
+    }
+
+    /// Like [`sample`](Self::sample), for a container whose calls depend on the state, the caller or the room.
+    ///
+    /// # Errors
+    /// Returns a message if no call can be generated.
+    #[doc(hidden)]
+    fn sample_in(
+        &self,
+        scene: SampleScene<'_, Self::State>,
+        random: &mut Random,
+    ) -> Result<Option<Self::Method>, String> {
+        let Some(call) = self.sample(random)? else { return Ok(None) };
+        let Some(rooms) = self.rooms() else { return Ok(Some(call)) };
+        let Some(drawn) = rooms.room_of_method(&call) else { return Ok(Some(call)) };
+        let room = (scene.choose_room)(drawn, random);
+        Ok(Some(rooms.in_room(&room, call)))
     }
 
     /// Returns the container's version, which distinguishes containers whose actions have different meanings. A node

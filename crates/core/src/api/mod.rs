@@ -19,6 +19,7 @@ pub mod room_access;
 #[doc(hidden)]
 pub mod room_kind;
 pub mod runtime;
+pub(crate) mod sample_scene;
 pub mod shared;
 pub(crate) mod signals;
 pub(crate) mod sql_parts;

@@ -149,6 +149,14 @@ macro_rules! forward_container {
             $inner(self).sample(random)
         }
 
+        fn sample_in(
+            &self,
+            scene: $crate::container::SampleScene<'_, Self::State>,
+            random: &mut $crate::Random,
+        ) -> Result<Option<Self::Method>, String> {
+            $inner(self).sample_in(scene, random)
+        }
+
         fn invariant(&self, state: &Self::State) -> Result<(), String> {
             $inner(self).invariant(state)
         }

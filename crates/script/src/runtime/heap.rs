@@ -351,9 +351,27 @@ impl Heap {
     }
 
     /// Calls the script's `sample`. Returns `S` plus the call as JSON, `F` plus a failure as JSON, or an empty string
-    /// for no call.
-    pub(crate) fn invent(&mut self, kind: &ScriptKind) -> Result<String, Cut> {
-        self.ask(kind, |ctx| function(ctx, "invent")?.call(()))
+    /// for no call. `state` is that of all rooms.
+    pub(crate) fn invent(
+        &mut self,
+        kind: &ScriptKind,
+        room: Option<&RoomName>,
+        state: &Tree,
+        caller: Option<&Caller>,
+    ) -> Result<String, Cut> {
+        let drafts = self.drafts.clone();
+        let reaching = self.reaching.clone();
+        let own = self.script.state_of(state, room).clone();
+        reaching.begin(Reacher::View { is_live: false }, state, room);
+        let invented = self.ask(kind, |ctx| {
+            let own = drafts.lend(ctx, &own)?;
+            let arguments = (own, room.map(|room| &**room), caller.map(Caller::id), caller.map(Caller::claims_json));
+            let invented: String = function(ctx, "invent")?.call(arguments)?;
+            reaching.end(ctx, &drafts)?;
+            Ok(invented)
+        });
+        reaching.cancel();
+        invented
     }
 
     /// Calls the script's `nth` view. `state` is that of all rooms. `arguments` is a JSON array, or `None` if there are none.

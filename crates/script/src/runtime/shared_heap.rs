@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use conflux_core::container::ACTION_BYTES_MAX;
 use conflux_core::runtime::Reader;
-use conflux_core::{BatchContext, Call, Decision, Digest, Failure, Index, Payload, Random, Reduction, laps, long};
+use conflux_core::{
+    BatchContext, Call, Caller, Decision, Digest, Failure, Index, Payload, Random, Reduction, RoomName, laps, long,
+};
 use serde_json::Value;
 
 use crate::base::argument;
@@ -383,12 +385,15 @@ impl SharedHeap {
     /// no call.
     pub(crate) fn sample(
         &self,
-        kind: &ScriptKind,
+        state: &Tree,
+        room: Option<&RoomName>,
+        caller: Option<&Caller>,
         with_internal: bool,
         random: &mut Random,
     ) -> Result<Option<Method>, Failure> {
+        let kind = self.script.kind(room);
         if kind.has_sampler {
-            return self.invented(kind, Random::new(random.next_u64()));
+            return self.invented(state, room, caller, Random::new(random.next_u64()));
         }
         let count = if with_internal { kind.methods.len() } else { kind.public_count };
         if count == 0 {
@@ -402,10 +407,17 @@ impl SharedHeap {
         Ok(Some(Method::new(&kind.methods[nth], arguments)))
     }
 
-    fn invented(&self, kind: &ScriptKind, random: Random) -> Result<Option<Method>, Failure> {
+    fn invented(
+        &self,
+        state: &Tree,
+        room: Option<&RoomName>,
+        caller: Option<&Caller>,
+        random: Random,
+    ) -> Result<Option<Method>, Failure> {
+        let kind = self.script.kind(room);
         let mut heap = self.enter();
         heap.randomness.set(Streams::One(random));
-        let returned = heap.invent(kind).map_err(|cut| cut.into_failure("sample", &self.options));
+        let returned = heap.invent(kind, room, state, caller).map_err(|cut| cut.into_failure("sample", &self.options));
         let created = returned.and_then(|returned| match returned.strip_prefix('S') {
             _ if returned.is_empty() => Ok(None),
             Some(json) => Method::decode(json.as_bytes())

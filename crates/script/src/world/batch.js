@@ -16,7 +16,6 @@ const lend = (context, functions) => {
 };
 const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0, caller: null, claims: null, room: null }, { random, uuid, reject, read, also, find, count });
 const reducerContext = lend({ index: 0, time: 0, elapsed: 0, origin: '' }, { random, uuid });
-const samplerContext = lend({}, { random });
 
 // Frozen, as all that is lent to methods: what they could set on it would be state outside the state.
 const plainThis = freeze({
@@ -107,13 +106,14 @@ const messageOf = (error) => String(error.message) || MESSAGES.emptyViolation();
 
 // A call that the script makes up: S and the JSON of its name and arguments; '' where there is none this time; or a
 // failure.
-function invent() {
+function invent(state, room, caller, claimsText) {
   host.begin(METHOD);
   // It is no batch's: no clock has come so far.
   clock(0, 0);
   let call;
   try {
-    call = sampler(samplerContext);
+    const claims = claimsText === undefined ? null : sealText(claimsText);
+    call = sampler(freeze({ state, room: room ?? null, caller: caller ?? null, claims, random, read }));
     if (call === null || call === undefined) return '';
     if (!isArray(call) || typeof call[0] !== 'string') {
       const what = call instanceof Promise ? 'a Promise'

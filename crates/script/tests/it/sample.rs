@@ -1,10 +1,13 @@
 //! Tests of the generation of calls for simulations.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::{Container, Random};
+use conflux_core::container::SampleScene;
+use conflux_core::{Caller, Container, Random, RoomName};
 use conflux_script::{Options, ScriptContainer};
+use serde_json::json;
 
 const REST: &str = "export const initialState = 0\nexport const reduce = (state) => state\n";
 
@@ -79,7 +82,7 @@ fn a_script_can_supply_its_own_samples() {
     assert_eq!(generated.len(), 8, "{generated:?}");
     // The result depends only on the random stream, not on what ran before.
     let other = sampling(body);
-    crate::common::decide(&container, &mut container.initial(), "add", &serde_json::json!([]));
+    crate::common::decide(&container, &mut container.initial(), "add", &json!([]));
     assert_eq!(calls(&container, 9), calls(&other, 9));
     assert_ne!(calls(&container, 9), calls(&container, 10));
     assert_eq!(sampling("").sample(&mut random).unwrap(), None);
@@ -118,4 +121,41 @@ fn errors_in_a_sample_export_are_reported() {
     let container = sampling("if (random() < 0.5) for (;;) {} return ['add']");
     let generated: Vec<_> = (0..6).map(|seed| container.sample(&mut Random::new(seed)).is_ok()).collect();
     assert!(generated.contains(&true) && generated.contains(&false), "{generated:?}");
+}
+
+const SHOPS: &str = "export const rooms = {
+  shop: {
+    initialState: { listings: [] },
+    mutations: { list({ state }, id) { state.listings.push(id) } },
+    sample: ({ state, room, caller, claims, read }) => ['list', state.listings, room, caller, claims, read('shop/b')],
+  },
+}";
+
+#[test]
+fn a_sample_gets_the_state_the_room_and_the_caller() {
+    let container = ScriptContainer::from_source("app.js", SHOPS).unwrap();
+    let own = RoomName::new("shop/a").unwrap();
+    let rooms = [("shop/a", r#"{"listings":["bike"]}"#), ("shop/b", r#"{"listings":["lamp"]}"#)];
+    let rooms = rooms.map(|(room, json)| (RoomName::new(room).unwrap(), Arc::<[u8]>::from(json.as_bytes())));
+    let state = container.rooms().unwrap().state_of(&container.initial(), &rooms).unwrap();
+    let claims = serde_json::Map::from_iter([("role".to_owned(), json!("admin"))]);
+    let anna = Caller::new("login:anna").unwrap().with_claims(&claims).unwrap();
+    let arguments = |caller: Option<&Caller>| {
+        let mut choose_room = |_: &RoomName, _: &mut Random| own.clone();
+        let scene = SampleScene { state: &state, caller, choose_room: &mut choose_room };
+        let call = container.sample_in(scene, &mut Random::new(1)).unwrap().unwrap();
+        assert_eq!(call.room(), Some(&own));
+        serde_json::from_str::<serde_json::Value>(call.arguments()).unwrap()
+    };
+    let other = json!({"listings": ["lamp"]});
+    assert_eq!(arguments(Some(&anna)), json!([["bike"], "shop/a", "login:anna", {"role": "admin"}, other]));
+    assert_eq!(arguments(None), json!([["bike"], "shop/a", null, null, other]));
+}
+
+#[test]
+fn a_sample_cannot_change_the_state() {
+    let script = SHOPS.replace("['list', state.listings,", "['list', state.listings.push(1),");
+    let container = ScriptContainer::from_source("app.js", &script).unwrap();
+    let error = container.sample(&mut Random::new(1)).unwrap_err();
+    assert!(error.starts_with("sample: TypeError"), "{error}");
 }

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux::container::SampleScene;
 use conflux::process::Process;
 use conflux::{
-    ClusterTime, Container, Found, PastOutcome, PerformHandle, Performed, Prediction, Random, RequestId, Role,
-    SkipReason, room_kind,
+    Caller, ClusterTime, Container, Found, PastOutcome, PerformHandle, Performed, Prediction, Random, RequestId, Role,
+    RoomName, SkipReason, room_kind,
 };
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -21,7 +22,8 @@ use crate::plan::schedule::{Ask, Deed, HUGE, RETRY_MAX, Timed};
 use crate::record::observations::Claim;
 use crate::subject::erased::{AnyMethod, AnyRejection, Erased};
 use crate::subject::observed::Observed;
-use crate::subject::tagged::{Tagged, Trail};
+use crate::subject::rooms_like;
+use crate::subject::tagged::Tagged;
 use crate::trace::lane::TraceLane;
 
 /// For one call in this many, the caller obtains the request id as soon as the call starts, and queries the outcome
@@ -66,8 +68,9 @@ fn act(world: &Arc<World>, ask: &Timed<Ask>, node: usize) {
             let mut random = Random::new(seed);
             let tag = 2 * ask.number as u64;
             let padding = world.known().huge.take().unwrap_or(padding);
-            let Some(method) = method(world, tag, padding, &mut random) else { return };
-            let method = spread(world, method, &mut random);
+            let user = world.known().history.user_of(tag);
+            let Some(method) = generate(world, user.as_ref(), &mut random) else { return };
+            let method = Tagged { padding, ..Tagged::new(tag, method) };
             let chosen = chosen.then(|| format!("ask-{}", ask.number));
             let try_ = CallAttempt {
                 world: world.clone(),
@@ -86,26 +89,33 @@ fn act(world: &Arc<World>, ask: &Timed<Ask>, node: usize) {
     }
 }
 
-pub(crate) fn method(world: &World, tag: u64, padding: u32, random: &mut Random) -> Option<Tagged<AnyMethod>> {
-    let container = world.known().history.store().container().clone();
-    let value = world.subject.call(&container.inner, random).unwrap_or_else(|wrong| {
-        world.note(wrong);
-        None
-    })?;
-    Some(Tagged { tag, seen: Trail::default(), value, padding })
+/// Generates a call for `user` from the committed state. Some calls go to the room of a user, and some to a room whose name a
+/// method has made up.
+pub(crate) fn generate(world: &World, user: Option<&Caller>, random: &mut Random) -> Option<AnyMethod> {
+    let container = world.known().history.store().container().inner.clone();
+    let whole = world.known().history.whole().clone();
+    let kinds = conflux::addressing::kinds::<Erased>(&container);
+    let mut choose_room = |drawn: &RoomName, random: &mut Random| {
+        if let Some(room) = world.subject.users.draw_room(kinds, drawn, user, random) {
+            return room;
+        }
+        let mut made_up = rooms_like(&container, &whole.state, drawn);
+        made_up.retain(|room| !room_kind::is_sample_room(kinds, room));
+        if made_up.is_empty() || !chance(random, MADE_UP_PERCENT) { drawn.clone() } else { pick(random, &made_up) }
+    };
+    let scene = SampleScene { state: &whole.state, caller: user, choose_room: &mut choose_room };
+    world.subject.call(&container, scene, random).map_err(|wrong| world.note(wrong)).ok()?
 }
 
-/// Moves some generated calls to a room whose name a method has made up.
-pub(crate) fn spread(world: &World, call: Tagged<AnyMethod>, random: &mut Random) -> Tagged<AnyMethod> {
-    let container = world.known().history.store().container().clone();
-    let Some(rooms) = Erased::rooms(&container.inner) else { return call };
-    let state = world.known().history.whole().clone();
-    let mut made_up = world.subject.possible_rooms(&container.inner, &state.state, &call.value);
-    made_up.retain(|room| !room_kind::is_sample_room(rooms.kinds(), room));
-    if made_up.is_empty() || !chance(random, MADE_UP_PERCENT) {
-        return call;
-    }
-    Tagged { value: rooms.in_room(&pick(random, &made_up), call.value), ..call }
+/// Generates the call `tag` from the initial state, so that it does not depend on the calls before it.
+pub(crate) fn generate_alone(world: &World, tag: u64, random: &mut Random) -> Option<Tagged<AnyMethod>> {
+    let container = world.known().history.store().container().inner.clone();
+    let user = world.known().history.user_of(tag);
+    let state = Erased::initial(&container);
+    let mut choose_room = |drawn: &RoomName, _: &mut Random| drawn.clone();
+    let scene = SampleScene { state: &state, caller: user.as_ref(), choose_room: &mut choose_room };
+    let method = world.subject.call(&container, scene, random).map_err(|wrong| world.note(wrong)).ok()??;
+    Some(Tagged::new(tag, method))
 }
 
 /// One attempt of a call: the method to run, the target node, and how the caller waits and retries.

@@ -36,7 +36,7 @@ use crate::subject::erased::{AnyAction, AnyMethod, AnyState, Erased};
 use crate::subject::observed::Observed;
 use crate::subject::program::NodeProgram;
 use crate::subject::tagged::{Marked, Tagged, Trail};
-use crate::subject::users::{UserRules, reader_of};
+use crate::subject::users::{UserRules, caller_for, reader_of};
 use crate::subject::{Subject, all_rooms};
 
 /// The placeholder for an upgrade in `CommittedHistory::actions`. No call has this id.
@@ -204,10 +204,15 @@ impl CommittedHistory {
         self.rules.views_and_selects().next().is_some()
     }
 
-    /// Returns the user who makes a scheduled call, or `None` for an operator. It follows from the call's id, so all
+    /// Returns the user for whom a scheduled call is generated, or `None` for an operator. It follows from the call's id, so all
     /// attempts agree on it, and so does a call that reuses its request id.
+    pub(crate) fn user_of(&self, tag: u64) -> Option<Caller> {
+        self.subject.users.draw(&self.rules, &mut Random::new(tag & !1))
+    }
+
+    /// Returns the user who makes a scheduled call, or `None` for an operator.
     pub(crate) fn caller_of(&self, method: &Tagged<AnyMethod>) -> Option<Caller> {
-        self.subject.users.draw(&self.rules, &method.value, &mut Random::new(method.tag & !1))
+        caller_for(&self.rules, &method.value, self.user_of(method.tag))
     }
 
     /// Returns the committed state at `index`, if it is recent and ends a batch.

@@ -9,10 +9,12 @@ mod arguments;
 mod history;
 mod probe;
 mod report;
+mod sample;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use conflux::container::SampleScene;
 use conflux::panics::caught;
 use conflux::{Caller, Container, Decision, Failure, Payload, Random, RoomName};
 
@@ -23,12 +25,13 @@ use crate::leaks::arguments::StateValues;
 use crate::leaks::history::{HistoryStep, RandomHistory, name_and_arguments, room_of};
 use crate::leaks::probe::{Probe, ProbeAnswer};
 use crate::leaks::report::{Leak, failed_disguise};
+use crate::leaks::sample::SampleInputs;
 use crate::run::without_panic_output;
 use crate::shrink::least;
-use crate::subject::Subject;
 use crate::subject::erased::{AnyMethod, Erased};
 use crate::subject::tagged::mix;
-use crate::subject::users::{SimulatedUsers, UserRules};
+use crate::subject::users::{SimulatedUsers, UserRules, caller_for};
+use crate::subject::{Subject, rooms_like};
 use crate::trace::leak_coverage::{LeakCoverage, ViewCoverage};
 
 /// A history has one call for each second of the simulation's length, but at least this many.
@@ -122,14 +125,21 @@ enum Stop {
     Early(String),
 }
 
-/// A call, and its user unless an operator makes it.
-type CallWithUser = (Option<Caller>, AnyMethod);
+/// A generated call.
+struct Candidate {
+    inputs: SampleInputs,
+    /// `None` is an operator.
+    caller: Option<Caller>,
+    method: AnyMethod,
+}
+
+/// For each kind, the room that gets most calls.
+type Focus = BTreeMap<String, RoomName>;
 
 /// The records of a history that guide the choice of its next call.
 #[derive(Default)]
 struct Steering {
-    /// For each kind, the room that gets most calls.
-    focus: BTreeMap<String, RoomName>,
+    focus: Focus,
     /// For each method, the number of calls that it has accepted.
     accepted: BTreeMap<String, usize>,
 }
@@ -191,7 +201,7 @@ impl LeakCheck<'_> {
         coverage: &mut LeakCoverage,
     ) -> Result<(), Stop> {
         let mut history = RandomHistory::new(self.container);
-        let mut called: Vec<AnyMethod> = Vec::new();
+        let mut called: Vec<SampleInputs> = Vec::new();
         let mut timers = 0;
         let mut steering = Steering::default();
         if coverage.has_run {
@@ -212,9 +222,10 @@ impl LeakCheck<'_> {
             } else {
                 calls_left -= 1;
                 timers = 0;
-                let Some((caller, method)) = self.choose_call(&history, &mut steering, seed, random)? else { continue };
+                let Some(chosen) = self.choose_call(&history, &mut steering, seed, random)? else { continue };
+                let Candidate { inputs, caller, method } = chosen;
                 // A probe must not repeat a call that may have a secret as its argument.
-                called.push(method.clone());
+                called.push(inputs);
                 let method = self.with_argument_from_state(&history, caller.as_ref(), method, seed, random);
                 HistoryStep::Call { caller, method, pause, seed }
             };
@@ -241,9 +252,30 @@ impl LeakCheck<'_> {
         Ok(())
     }
 
-    fn draw_call(&self, random: &mut Random) -> Result<Option<AnyMethod>, Stop> {
-        let call = self.subject.call(self.container, random);
-        call.map_err(|wrong| Stop::Early(format!("no call could be generated: {}", wrong.what)))
+    /// Generates a call from the history's state. With `focus`, most calls go to the room that it has for their kind.
+    fn draw_call(
+        &self,
+        history: &RandomHistory<'_>,
+        mut focus: Option<&mut Focus>,
+        random: &mut Random,
+    ) -> Result<Option<Candidate>, Stop> {
+        let user = self.subject.users.draw(&self.rules, random);
+        let seed = random.next_u64();
+        let kinds = conflux::addressing::kinds(self.container);
+        // The choice leaves the numbers of `seed` alone, so that the call can be generated again without it.
+        let mut choose_room = |drawn: &RoomName, _: &mut Random| {
+            let focused = focus.as_deref_mut().and_then(|focus| self.focused(drawn, history, focus, random));
+            let chosen = focused.or_else(|| self.subject.users.draw_room(kinds, drawn, user.as_ref(), random));
+            chosen.unwrap_or_else(|| drawn.clone())
+        };
+        let scene = SampleScene { state: &history.state, caller: user.as_ref(), choose_room: &mut choose_room };
+        let method = self.subject.call(self.container, scene, &mut Random::new(seed));
+        let method = method.map_err(|wrong| Stop::Early(format!("no call could be generated: {}", wrong.what)))?;
+        Ok(method.map(|method| Candidate {
+            caller: caller_for(&self.rules, &method, user.clone()),
+            inputs: SampleInputs { user, room: room_of(self.container, &method), seed },
+            method,
+        }))
     }
 
     /// Generates one call or several. Of those that would make an action, it returns the one whose method has accepted the
@@ -254,25 +286,24 @@ impl LeakCheck<'_> {
         steering: &mut Steering,
         seed: u64,
         random: &mut Random,
-    ) -> Result<Option<CallWithUser>, Stop> {
+    ) -> Result<Option<Candidate>, Stop> {
         if chance(random, REFOCUS_PERCENT) {
             steering.focus.clear();
         }
         let count = if chance(random, CHOICE_PERCENT) { CANDIDATES } else { 1 };
         let mut candidates = Vec::new();
         for _ in 0..count {
-            let Some(method) = self.draw_call(random)? else { continue };
-            let method = self.focused(method, history, &mut steering.focus, random);
-            let caller = self.subject.users.draw(&self.rules, &method, random);
+            let Some(candidate) = self.draw_call(history, Some(&mut steering.focus), random)? else { continue };
+            let Candidate { caller, method, .. } = &candidate;
             let rank = match history.decide(&mut history.state.clone(), caller.as_ref(), method.clone(), seed) {
-                Decision::Action(_) => steering.accepted.get(&self.label(&method)).copied().unwrap_or(0),
+                Decision::Action(_) => steering.accepted.get(&self.label(method)).copied().unwrap_or(0),
                 // Performing it ends the search.
                 Decision::Failed(failure) if self.tolerate(&failure, String::new).is_err() => {
-                    return Ok(Some((caller, method)));
+                    return Ok(Some(candidate));
                 }
                 _ => usize::MAX,
             };
-            candidates.push((rank, (caller, method)));
+            candidates.push((rank, candidate));
         }
         Ok(candidates.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, call)| call))
     }
@@ -303,21 +334,24 @@ impl LeakCheck<'_> {
         Vec::from_iter(variants).into_iter().find(|it| matches!(decide(it), Decision::Action(_))).unwrap_or(method)
     }
 
-    /// Moves most generated calls to the room that `focus` has for their kind. That may be any existing room, including one
+    /// Returns, for most calls, the room that `focus` has for the kind of `drawn`. That may be any existing room, including one
     /// whose name a method has made up.
     fn focused(
         &self,
-        method: AnyMethod,
+        drawn: &RoomName,
         history: &RandomHistory<'_>,
-        focus: &mut BTreeMap<String, RoomName>,
+        focus: &mut Focus,
         random: &mut Random,
-    ) -> AnyMethod {
-        let Some(rooms) = self.container.rooms().filter(|_| chance(random, FOCUS_PERCENT)) else { return method };
-        let existing = self.subject.possible_rooms(self.container, &history.state, &method);
-        let Some(first) = existing.first() else { return method };
-        let kind = if rooms.kinds().is_empty() { "" } else { first.kind() }.to_owned();
-        let kept = focus.remove(&kind).filter(|room| existing.contains(room));
-        rooms.in_room(focus.entry(kind).or_insert(kept.unwrap_or_else(|| pick(random, &existing))), method)
+    ) -> Option<RoomName> {
+        let existing = rooms_like(self.container, &history.state, drawn);
+        if existing.is_empty() || !chance(random, FOCUS_PERCENT) {
+            return None;
+        }
+        let kind = if conflux::addressing::kinds(self.container).is_empty() { "" } else { drawn.kind() };
+        let kept = focus.remove(kind).filter(|room| existing.contains(room));
+        let room = kept.unwrap_or_else(|| pick(random, &existing));
+        focus.insert(kind.to_owned(), room.clone());
+        Some(room)
     }
 
     /// Returns the name of a call's method, after its kind of room if the container has kinds.
@@ -338,12 +372,12 @@ impl LeakCheck<'_> {
     fn read_as_stranger(
         &self,
         history: &RandomHistory<'_>,
-        recent: &[AnyMethod],
+        recent: &[SampleInputs],
         random: &mut Random,
         coverage: &mut LeakCoverage,
     ) -> Result<(), Stop> {
         let stranger = Caller::new(STRANGER).expect("the id is valid");
-        for probe in probe::draw(history, &self.rules, self.users(), recent, random) {
+        for probe in probe::draw(history, &self.rules, self.subject, recent, random) {
             let Probe::View { room, name, arguments } = &probe else { continue };
             let label = self.label_in(room.as_ref(), name);
             if coverage.open_views.contains_key(&label) {
@@ -375,15 +409,15 @@ impl LeakCheck<'_> {
     fn examine(
         &self,
         history: &RandomHistory<'_>,
-        recent: &[AnyMethod],
+        recent: &[SampleInputs],
         random: &mut Random,
         coverage: &mut LeakCoverage,
     ) -> Result<(), Stop> {
         let mut calls = recent.to_vec();
         for _ in 0..NEW_CALLS {
-            calls.extend(self.draw_call(random)?);
+            calls.extend(self.draw_call(history, None, random)?.map(|candidate| candidate.inputs));
         }
-        let probes = probe::draw(history, &self.rules, self.users(), &calls, random);
+        let probes = probe::draw(history, &self.rules, self.subject, &calls, random);
         for user in self.users() {
             let mut answered = Vec::new();
             let mut views = 0;
@@ -439,7 +473,7 @@ impl LeakCheck<'_> {
         }
         for &(probe, ref real) in answered {
             let other = probe.answer(&self.rules, history, &disguised, user);
-            if !real.is_like(&other) && !probe.uses_secret(&disguised) {
+            if !real.is_like(&other) && !probe.uses_secret(self.subject, history, &disguised) {
                 let is_repeatable = real.is_like(&probe.answer(&self.rules, history, &history.state, user));
                 let leak = Leak { history, disguised: &disguised, user, probe, answers: [real, &other], is_repeatable };
                 let report = leak.report(self.users());

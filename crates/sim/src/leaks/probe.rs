@@ -11,9 +11,10 @@ use crate::base::display::cut;
 use crate::base::random::pick;
 use crate::leaks::arguments::{ArgumentSources, ProbeArguments, StateValues};
 use crate::leaks::history::{RandomHistory, call_line, name_and_arguments, room_of};
-use crate::subject::all_rooms;
+use crate::leaks::sample::SampleInputs;
 use crate::subject::erased::{AnyMethod, AnyState, Erased};
 use crate::subject::users::UserRules;
+use crate::subject::{Subject, all_rooms};
 
 /// The maximum number of method calls that are tried on each state to look for leaks.
 const CALLS: usize = 6;
@@ -43,6 +44,7 @@ pub(super) enum Probe {
     },
     Call {
         method: AnyMethod,
+        inputs: SampleInputs,
         seed: u64,
     },
 }
@@ -60,22 +62,26 @@ pub(super) enum ProbeAnswer {
     Failed(Failure),
 }
 
-/// Picks random views and calls with which to test one state for leaks. The calls are taken from `calls`.
+/// Picks random views and calls with which to test one state for leaks. The calls are generated from some of `samples`.
 pub(super) fn draw(
     history: &RandomHistory<'_>,
     rules: &UserRules,
-    users: &[Caller],
-    calls: &[AnyMethod],
+    subject: &Subject,
+    samples: &[SampleInputs],
     random: &mut Random,
 ) -> Vec<Probe> {
     let container = history.container;
+    let users = subject.users.all();
     let mut rooms = all_rooms(container, &history.state);
     while rooms.len() > ROOMS {
         rooms.remove(random.below(rooms.len() as u64) as usize);
     }
     let kinds = conflux::addressing::kinds(container);
     rooms.extend(container.rooms().into_iter().flat_map(|_| room_kind::one_of_each(kinds, MISSING_ROOM)).map(Some));
-    let sources = ArgumentSources::new(users, calls.iter().map(|method| name_and_arguments(container, method).1));
+    // The arguments of a call that was generated from a later state may be secrets.
+    let initial = container.initial();
+    let early_calls = samples.iter().filter_map(|inputs| inputs.call(subject, container, &initial));
+    let sources = ArgumentSources::new(users, early_calls.map(|method| name_and_arguments(container, &method).1));
     let state = history.state.to_json().unwrap_or_default();
     let mut probes = Vec::new();
     for room in &rooms {
@@ -98,10 +104,11 @@ pub(super) fn draw(
             }
         }
     }
-    let checked: Vec<_> =
-        calls.iter().filter(|method| rules.allows(method).is_ok() && !rules.reveals(method)).collect();
+    let calls = samples.iter().filter_map(|inputs| Some((inputs.call(subject, container, &history.state)?, inputs)));
+    let checked: Vec<_> = calls.filter(|(method, _)| rules.allows(method).is_ok() && !rules.reveals(method)).collect();
     for _ in 0..CALLS.min(checked.len()) {
-        probes.push(Probe::Call { method: pick(random, &checked).clone(), seed: random.next_u64() });
+        let (method, inputs) = pick(random, &checked);
+        probes.push(Probe::Call { method, inputs: inputs.clone(), seed: random.next_u64() });
     }
     probes
 }
@@ -145,23 +152,29 @@ impl Probe {
                     refused => refused,
                 }
             }
-            Probe::Call { method, seed } => match history.decide(&mut state.clone(), Some(user), method.clone(), *seed)
-            {
-                Decision::Action(action) if !bugs::is(Bug::LeakCheckIgnoresResults) => {
-                    ProbeAnswer::Accepted(action.mutation_result().unwrap_or_default().into())
+            Probe::Call { method, seed, .. } => {
+                match history.decide(&mut state.clone(), Some(user), method.clone(), *seed) {
+                    Decision::Action(action) if !bugs::is(Bug::LeakCheckIgnoresResults) => {
+                        ProbeAnswer::Accepted(action.mutation_result().unwrap_or_default().into())
+                    }
+                    Decision::Action(_) | Decision::Nothing => ProbeAnswer::Accepted(String::new()),
+                    Decision::Rejected(rejection) => ProbeAnswer::rejected(&rejection),
+                    Decision::Failed(failure) => ProbeAnswer::Failed(failure),
                 }
-                Decision::Action(_) | Decision::Nothing => ProbeAnswer::Accepted(String::new()),
-                Decision::Rejected(rejection) => ProbeAnswer::rejected(&rejection),
-                Decision::Failed(failure) => ProbeAnswer::Failed(failure),
-            },
+            }
         }
     }
 
     /// Returns whether an argument was taken from the real state, and is a secret that `disguised` no longer has.
-    pub(super) fn uses_secret(&self, disguised: &AnyState) -> bool {
-        let Probe::View { room, arguments, .. } = self else { return false };
-        let remaining = StateValues::of(disguised, room.as_ref());
-        arguments.from_state.iter().any(|value| !remaining.contains(value))
+    pub(super) fn uses_secret(&self, subject: &Subject, history: &RandomHistory<'_>, disguised: &AnyState) -> bool {
+        match self {
+            Probe::View { room, arguments, .. } => {
+                let remaining = StateValues::of(disguised, room.as_ref());
+                arguments.from_state.iter().any(|value| !remaining.contains(value))
+            }
+            Probe::Call { inputs, .. } => inputs.tells_apart(subject, history.container, &history.state, disguised),
+            Probe::Signal { .. } => false,
+        }
     }
 
     pub(super) fn room(&self, container: &Erased) -> Option<RoomName> {

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use conflux::Payload;
-use conflux::container::sampled;
+use conflux::container::SampleScene;
 use conflux::panics::caught;
-use conflux::{Container, Failure, Random, RoomName};
+use conflux::{Container, Failure, Random, RoomKind, RoomName};
 
 use crate::base::error::SeedError;
 use crate::base::violation::{Promise, Wrong};
@@ -93,15 +93,19 @@ impl Subject {
     }
 
     /// Generates a call, in a random room if it needs one and names none. Returns `None` if there is nothing to call this
-    /// time.
-    pub(crate) fn call(&self, container: &Erased, random: &mut Random) -> Result<Option<AnyMethod>, Wrong> {
-        let broken = |error: String| Wrong::new(Promise::Samples, error);
+    /// time. A call that the user has supplied keeps its room.
+    pub(crate) fn call(
+        &self,
+        container: &Erased,
+        scene: SampleScene<'_, AnyState>,
+        random: &mut Random,
+    ) -> Result<Option<AnyMethod>, Wrong> {
         let call = match &self.draw {
-            Some(draw) => {
-                caught("drawing a call", || draw(random)).map(Some).map_err(|failure| broken(failure.to_string()))
-            }
-            None => sampled(container, random).map_err(broken),
-        }?;
+            Some(draw) => caught("drawing a call", || Ok(Some(draw(random)))),
+            None => caught("sample", || container.sample_in(scene, random)),
+        };
+        let call = call.map_err(|failure| failure.to_string()).flatten();
+        let call = call.map_err(|message| Wrong::new(Promise::Samples, message))?;
         Ok(call.map(|call| match container.rooms() {
             Some(rooms) if rooms.room_of_method(&call).is_none() => {
                 let name = call.call_name().unwrap_or_default();
@@ -110,15 +114,17 @@ impl Subject {
             _ => call,
         }))
     }
+}
 
-    /// Returns the rooms of `state` to which a generated call can be moved, which are those of its kind. A call that the
-    /// user has supplied keeps its room, so there are none for it.
-    pub(crate) fn possible_rooms(&self, container: &Erased, state: &AnyState, call: &AnyMethod) -> Vec<RoomName> {
-        let Some(rooms) = container.rooms().filter(|_| self.draw.is_none()) else { return Vec::new() };
-        let kind = rooms.room_of_method(call).map(RoomName::kind);
-        let existing = all_rooms(container, state).into_iter().flatten();
-        existing.filter(|room| rooms.kinds().is_empty() || Some(room.kind()) == kind).collect()
-    }
+/// Returns whether the same container runs two rooms.
+pub(crate) fn has_same_kind(kinds: &[RoomKind], room: &RoomName, other: &RoomName) -> bool {
+    kinds.is_empty() || room.kind() == other.kind()
+}
+
+/// Returns the rooms of `state` that have the kind of `room`, in the order of their names.
+pub(crate) fn rooms_like(container: &Erased, state: &AnyState, room: &RoomName) -> Vec<RoomName> {
+    let kinds = conflux::addressing::kinds(container);
+    all_rooms(container, state).into_iter().flatten().filter(|other| has_same_kind(kinds, room, other)).collect()
 }
 
 /// Returns the rooms of a state in the order of their names, or only `None` if the container has no rooms.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use conflux::RoomKind;
 use conflux::laps::{self, Lap};
+use conflux::lookups::AwakeRooms;
 use conflux::runtime::{Derived, Judgement, Liveness, Runtime, RuntimeRef, Submission};
 use conflux::sleep::{PutState, Row, Transition};
 use conflux::{
@@ -373,6 +374,10 @@ impl Runtime<Self> for Observed {
         tables: &[&conflux::Table],
     ) -> conflux::tables::Replacements {
         self.inner.runtime().rows(earlier.map(|it| &it.state), &state.state, rooms, tables)
+    }
+
+    fn awake_rooms(&self, state: &Marked<AnyState>) -> Option<Arc<dyn AwakeRooms>> {
+        Erased::runtime(&self.inner).awake_rooms(&state.state)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The users on whose behalf a simulation makes calls.
 
 use conflux::runtime::Reader;
-use conflux::{Caller, Random, RoomName, Users};
+use conflux::{Caller, Random, RoomKind, RoomName, Users};
 
 use crate::base::random::{chance, pick};
 use crate::subject::erased::{AnyMethod, AnyState};
@@ -16,6 +16,12 @@ pub(crate) fn reader_of<S: 'static, M: 'static>(rules: &Users<S, M>, room: Optio
 
 /// The percentage of calls to public methods that are made by an operator instead of an end user.
 const OPERATOR_PERCENT: u64 = 10;
+
+/// The percentage of generated calls that go to a room which is named after a user, if the container has kinds.
+const USER_ROOM_PERCENT: u64 = 45;
+
+/// The percentage of those calls whose room is named after their caller. The others get any user's room.
+const OWN_ROOM_PERCENT: u64 = 50;
 
 /// The users of a simulation. By default they are `u1`, `u2` and `u3`, without claims.
 #[derive(Clone, PartialEq, Eq)]
@@ -39,13 +45,32 @@ impl SimulatedUsers {
         &self.0
     }
 
-    /// Draws the caller of a method. `None` is an operator, who makes all the calls that users may not make.
-    pub(crate) fn draw<S: 'static, M: 'static>(
-        &self,
-        rules: &Users<S, M>,
-        method: &M,
-        random: &mut Random,
-    ) -> Option<Caller> {
-        (rules.allows(method).is_ok() && !chance(random, OPERATOR_PERCENT)).then(|| pick(random, &self.0))
+    /// Draws the user who makes a call if its method is public. `None` is an operator, who also makes all other calls.
+    pub(crate) fn draw(&self, rules: &UserRules, random: &mut Random) -> Option<Caller> {
+        let admits_users = rules.views_and_selects().next().is_some();
+        (admits_users && !chance(random, OPERATOR_PERCENT)).then(|| pick(random, &self.0))
     }
+
+    /// Returns, for some calls, a room of the kind of `drawn` that is named after a user, such as `account/login:anna`.
+    pub(crate) fn draw_room(
+        &self,
+        kinds: &[RoomKind],
+        drawn: &RoomName,
+        caller: Option<&Caller>,
+        random: &mut Random,
+    ) -> Option<RoomName> {
+        if kinds.is_empty() || !chance(random, USER_ROOM_PERCENT) {
+            return None;
+        }
+        let owner = match caller {
+            Some(caller) if chance(random, OWN_ROOM_PERCENT) => caller.clone(),
+            _ => pick(random, &self.0),
+        };
+        RoomName::new(&format!("{}/{}", drawn.kind(), owner.id())).ok()
+    }
+}
+
+/// Returns the caller of a method that was generated for `user`: an operator unless users may call the method.
+pub(crate) fn caller_for(rules: &UserRules, method: &AnyMethod, user: Option<Caller>) -> Option<Caller> {
+    rules.allows(method).ok().and(user)
 }

@@ -171,6 +171,43 @@ fn the_verdict_names_an_empty_view_and_no_secret_is_an_argument() {
 }
 
 #[test]
+fn a_secret_that_a_sample_takes_from_the_state_is_not_a_leak() {
+    let script = REPORTS.replace("({ random }) =>", "({ random, state }) =>").replace("'guess'", "state.invitation");
+    let (_, ran) = sim("leaks-sampled", &script.replace("report.cents = 6", "report.cents = 5"), &[]);
+    ran.ended_with(0).prints(&["The leak check compared "]);
+}
+
+/// A user can buy only from the shop of a user who has signed in, and only by the random id of a listing.
+const SHOPS: &str = "
+const shop = {
+  initialState: { listings: {} },
+  mutations: {
+    list({ state, room, caller, uuid, reject }) {
+      if (!caller?.startsWith('login:') || room !== `shop/${caller}`) reject('that is not your shop')
+      state.listings[uuid()] = null
+    },
+    buy({ state, caller, reject }, id) {
+      if (state.listings[id] !== null) reject('that listing is not available')
+      state.listings[id] = caller
+    },
+  },
+  views: { count: ({ state }) => Object.keys(state.listings).length },
+  sample({ state, room, caller }) {
+    const [id] = Object.keys(state.listings)
+    return room === `shop/${caller}` || id === undefined ? ['list'] : ['buy', id]
+  },
+  invariant: ({ listings }) => Object.values(listings).every((buyer) => buyer === null) || 'a listing is sold',
+}
+export const rooms = { shop }
+";
+
+#[test]
+fn a_sample_names_a_listing_in_the_room_of_an_added_user() {
+    let (_, ran) = sim("sim-shops", SHOPS, &["--user", "login:anna"]);
+    ran.ended_with(1).prints(&["a listing is sold", "shop/login:anna"]);
+}
+
+#[test]
 fn without_a_disguise_the_views_of_a_stranger_are_listed() {
     let script = HONEST.replace("export function disguise", "function unused").replace("claims.admin ?", "true ?");
     let (_, ran) = sim("leaks-stranger", &script, &[]);

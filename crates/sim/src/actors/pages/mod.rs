@@ -318,8 +318,7 @@ impl Tab {
 
     /// Generates a call, and returns it with its room.
     fn draw(&mut self, tag: u64) -> Option<(Tagged<AnyMethod>, Option<RoomName>)> {
-        let method = callers::method(&self.world, tag, 0, &mut self.random)?;
-        let method = callers::spread(&self.world, method, &mut self.random);
+        let method = Tagged::new(tag, callers::generate(&self.world, Some(&self.user), &mut self.random)?);
         let container = self.world.known().history.store().container().clone();
         let room = container.rooms().and_then(|rooms| rooms.room_of_method(&method)).cloned();
         Some((method, room))

@@ -9,6 +9,7 @@ mod values;
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use conflux::container::SampleScene;
 use conflux::runtime::{Runtime, RuntimeRef};
 use conflux::{
     BatchContext, CallError, Container, Context, Digest, Failure, PayloadError, Random, Reduction, RoomAccess, Table,
@@ -87,8 +88,8 @@ impl Container for Erased {
         self.container.invariant(state)
     }
 
-    fn sample(&self, random: &mut Random) -> Result<Option<AnyMethod>, String> {
-        self.container.sample(random)
+    fn sample_in(&self, scene: SampleScene<'_, AnyState>, random: &mut Random) -> Result<Option<AnyMethod>, String> {
+        self.container.sample_in(scene, random)
     }
 
     fn version(&self) -> u32 {

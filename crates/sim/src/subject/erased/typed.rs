@@ -3,6 +3,8 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use conflux::container::SampleScene;
+use conflux::lookups::AwakeRooms;
 use conflux::runtime::{Judgement, Runtime, Submission};
 use conflux::sleep::Transition;
 use conflux::tables::Replacements;
@@ -94,8 +96,10 @@ impl<C: Container> Container for Typed<C> {
         self.inner().invariant(state.get())
     }
 
-    fn sample(&self, random: &mut Random) -> Result<Option<AnyMethod>, String> {
-        Ok(self.inner().sample(random)?.map(AnyMethod::new))
+    fn sample_in(&self, scene: SampleScene<'_, AnyState>, random: &mut Random) -> Result<Option<AnyMethod>, String> {
+        let SampleScene { state, caller, choose_room } = scene;
+        let scene = SampleScene { state: state.get::<C::State>(), caller, choose_room };
+        Ok(self.inner().sample_in(scene, random)?.map(AnyMethod::new))
     }
 
     fn version(&self) -> u32 {
@@ -203,6 +207,10 @@ where
         tables: &[&Table],
     ) -> Replacements {
         self.inner().runtime().rows(earlier.map(AnyState::get), state.get(), rooms, tables)
+    }
+
+    fn awake_rooms(&self, state: &AnyState) -> Option<Arc<dyn AwakeRooms>> {
+        self.inner().runtime().awake_rooms(state.get())
     }
 }
 
