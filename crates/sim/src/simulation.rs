@@ -266,6 +266,20 @@ impl<C: Container> Simulation<C> {
         self
     }
 
+    /// Enables upgrades, of which some run the container's `migrate`.
+    #[cfg(test)]
+    pub(crate) fn with_migrations(mut self) -> Self {
+        self.subject.has_migration = true;
+        self.with_upgrades()
+    }
+
+    /// Lets the nodes of even seeds keep their tables in real files. Only a file has a pinned copy.
+    #[cfg(test)]
+    pub(crate) fn with_table_files(mut self) -> Self {
+        self.subject.has_table_files = true;
+        self
+    }
+
     /// Leaves out the purges, so that a seed that was chosen without them keeps its run.
     #[cfg(test)]
     pub(crate) fn without_purges(mut self) -> Self {

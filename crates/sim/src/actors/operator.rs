@@ -202,6 +202,10 @@ impl UpgradeOperator {
             if asks_at.take_if(|at| *at <= Instant::now()).is_some() {
                 self.ask(NewEdition::started_with()).await;
             }
+            // The trial refuses a migration as long as it would make two unique values equal.
+            if self.world.subject.has_migration {
+                asks_at.get_or_insert(Instant::now() + Duration::from_secs(1));
+            }
             sleep(POLL_INTERVAL).await;
         }
         if self.runs() == Some(edition) {

@@ -27,7 +27,8 @@ struct Repairer {
 
 /// Repairs until the faults end, and then releases all holds.
 pub(crate) async fn repair_all(world: Arc<World>) {
-    if !world.subject.has_repairs {
+    // The rooms of an export from before an upgrade would not come back as they were.
+    if !world.subject.has_repairs || world.has_editions() {
         return;
     }
     let mut repairer = Repairer { random: world.random(DRAWN_AS), world };

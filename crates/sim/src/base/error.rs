@@ -19,6 +19,8 @@ pub(crate) enum SeedError {
     SleepWithoutRooms,
     /// The async runtime cannot be created.
     Runtime(io::Error),
+    /// The temporary directory for the nodes' tables cannot be created.
+    TablesDirectory(io::Error),
     /// The container panicked during the leak check.
     ContainerPanicked { seed: u64, failure: Failure },
     /// The run's main task panicked with this message.
@@ -37,6 +39,7 @@ impl fmt::Display for SeedError {
             SeedError::NoRoomAwake => f.write_str("at least one room must be awake"),
             SeedError::SleepWithoutRooms => f.write_str("no room can sleep, because the container has no rooms"),
             SeedError::Runtime(error) => write!(f, "cannot create the async runtime: {error}"),
+            SeedError::TablesDirectory(error) => write!(f, "cannot create a directory for the tables: {error}"),
             SeedError::ContainerPanicked { seed, failure } => write!(f, "seed {seed}: {failure}"),
             SeedError::RunPanicked { seed, message } => {
                 write!(f, "seed {seed}: a bug in the simulation, or in node code that it calls: {message}")
@@ -49,7 +52,7 @@ impl fmt::Display for SeedError {
 impl std::error::Error for SeedError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
-            SeedError::Runtime(error) => Some(error),
+            SeedError::Runtime(error) | SeedError::TablesDirectory(error) => Some(error),
             SeedError::ContainerPanicked { failure, .. } => Some(failure),
             _ => None,
         }

@@ -1,5 +1,6 @@
 //! A disk wrapper that reports every write and acknowledgment to the simulation.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use conflux::disk::{
@@ -13,6 +14,8 @@ use crate::record::disk_logs::{Log, Noted, Taken};
 pub(crate) struct WatchedDisk {
     pub(crate) inner: Arc<dyn Disk>,
     pub(crate) watch: Arc<DiskWatch>,
+    /// The real file for the node's tables, because SQLite cannot use simulated files.
+    pub(crate) tables_file: Option<PathBuf>,
 }
 
 impl Disk for WatchedDisk {
@@ -23,7 +26,8 @@ impl Disk for WatchedDisk {
             self.watch.handed(&Noted::of(&Change::Identity(identity.clone())));
             self.watch.durable();
         }
-        Ok((contents, Arc::new(WatchedJournal { inner, watch: self.watch.clone() })))
+        let journal = WatchedJournal { inner, watch: self.watch.clone(), tables_file: self.tables_file.clone() };
+        Ok((contents, Arc::new(journal)))
     }
 
     fn blocks(&self) -> bool {
@@ -34,6 +38,7 @@ impl Disk for WatchedDisk {
 struct WatchedJournal {
     inner: Arc<dyn Journal>,
     watch: Arc<DiskWatch>,
+    tables_file: Option<PathBuf>,
 }
 
 impl Journal for WatchedJournal {
@@ -79,12 +84,16 @@ impl Journal for WatchedJournal {
         self.inner.copies()
     }
 
-    fn erase(&self) -> Result<Vec<std::path::PathBuf>, DiskError> {
+    fn erase(&self) -> Result<Vec<PathBuf>, DiskError> {
         self.inner.erase()
     }
 
     fn cold(&self) -> Option<Arc<conflux::disk::ColdStore>> {
         self.inner.cold()
+    }
+
+    fn tables_file(&self) -> Option<PathBuf> {
+        self.tables_file.clone()
     }
 
     fn metrics(&self) -> Option<conflux::metrics::DiskMetrics> {

@@ -388,7 +388,7 @@ impl CommittedHistory {
             }
         }
         if changes.is_upgrade() {
-            return self.upgraded(line.id);
+            return self.upgraded(line.id, Observed::version(&container));
         }
         if converted && !self.is_converting() {
             self.upgraded_by = Some(line.id);
@@ -417,7 +417,10 @@ impl CommittedHistory {
         Ok(())
     }
 
-    fn upgraded(&mut self, by: EntryId) -> Checked {
+    fn upgraded(&mut self, by: EntryId, from_version: u32) -> Checked {
+        if let Some(whole) = &mut self.whole {
+            self.store.container().convert(from_version, &mut Arc::make_mut(whole).state);
+        }
         let trail = self.store.state().trail;
         self.changed.push(Vec::from_iter((self.trails.last() != Some(&trail)).then_some(None)));
         self.trails.push(trail);

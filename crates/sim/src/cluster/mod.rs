@@ -24,6 +24,7 @@ use conflux::{
     Container, EffectCall, EffectError, FileDisk, MemoryChannel, MemoryDisk, Node, Perform, Random, RequestId, Role,
 };
 use serde_json::Value;
+use tempfile::TempDir;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -71,6 +72,10 @@ pub(crate) struct World {
     pub(crate) alarm: Arc<Notify>,
     /// Whether the container admits users.
     pub(crate) has_views: bool,
+    /// Whether the container may use a feature that the previous release lacks, such as a lookup.
+    needs_newest_level: bool,
+    /// The real directory for the nodes' tables, unless those are in memory.
+    tables_directory: Option<TempDir>,
     /// The bucket of the continuous backup, if the nodes have one.
     pub(crate) bucket: Option<SimulatedBucket>,
     deliver: Deliver,
@@ -135,7 +140,7 @@ impl World {
 
     /// Returns whether the cluster is founded with the disk and wire formats of the previous release.
     pub(crate) fn starts_low(&self) -> bool {
-        self.schedule.seed % 3 == 2 && !self.has_views
+        self.schedule.seed % 3 == 2 && !self.has_views && !self.needs_newest_level
     }
 
     /// Returns whether the cluster's code is upgraded during this run.
@@ -152,7 +157,11 @@ impl World {
         let channel = MemoryChannel::seeded(schedule.seed);
         let decided = Arc::<Calls>::default();
         let program = subject.founded_by(schedule.seed);
-        let container = Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker()));
+        let plain = Observed::plain(subject.make()?, decided.clone(), program.of_checker());
+        let container = Arc::new(Observed { has_migration: subject.has_migration, ..plain });
+        let needs_newest_level = !container.inner.tables().is_empty() || container.inner.runtime().has_mutations();
+        let has_table_files = subject.has_table_files && schedule.seed.is_multiple_of(2);
+        let tables_directory = has_table_files.then(TempDir::new).transpose().map_err(SeedError::TablesDirectory)?;
         match subject.rooms_awake {
             Some(0) => return Err(SeedError::NoRoomAwake),
             Some(_) if Container::rooms(&*container).is_none() => {
@@ -202,6 +211,8 @@ impl World {
             decided,
             alarm: Arc::default(),
             has_views,
+            needs_newest_level,
+            tables_directory,
             deliver,
             known: Mutex::new(known),
             schedule,

@@ -159,18 +159,22 @@ impl World {
         // Only rooms and users take turns.
         let has_turns = self.has_views || conflux::Container::rooms(&plain).is_some();
         let costs = Some(self.random(3_000_000).next_u64()).filter(|seed| has_turns && !seed.is_multiple_of(3));
-        let container = Observed { version_ahead, ballast: settings.ballast, copies_at_once, costs, ..plain };
+        let has_migration = self.subject.has_migration;
+        let ballast = settings.ballast;
+        let container = Observed { version_ahead, ballast, copies_at_once, has_migration, costs, ..plain };
         let inner: Arc<dyn Disk> = match &disk.medium {
             DiskMedium::Memory(disk) => Arc::new(disk.clone()),
             DiskMedium::Files(_, disk) => Arc::new(disk.clone()),
         };
         let watch = Arc::new(DiskWatch { world: Arc::downgrade(self), node, disk: disk.number, opening });
+        // No simulated crash damages a real file, and a killed node may still have it open, so each start gets a new one.
+        let tables_file = self.tables_directory.as_ref().map(|it| it.path().join(format!("tables-{opening}")));
         let begun = Instant::now();
         let begun_ms = self.trace.now() / 1000;
         let world = Arc::downgrade(self);
         let mut builder = Node::builder(container, name(node))
             .channel(self.channel.clone())
-            .disk(WatchedDisk { inner, watch })
+            .disk(WatchedDisk { inner, watch, tables_file })
             .seed(self.random(2_000_000 + opening).next_u64())
             .other_effects(move |call| {
                 // The delivery is not a task of the node, so it may arrive after the node has died.

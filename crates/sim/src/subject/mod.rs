@@ -42,12 +42,17 @@ pub(crate) struct Subject {
     pub(crate) fatal: Option<Fatal>,
     /// Whether an operator occasionally upgrades the cluster, in two out of three runs.
     pub(crate) has_upgrades: bool,
+    /// Whether each upgrade of a Rust program runs the container's `migrate`, from the version before its own. The function must
+    /// leave a converted state as it is.
+    pub(crate) has_migration: bool,
     /// Whether an operator purges the cluster, in one of five runs.
     pub(crate) has_purges: bool,
     /// Whether an operator holds rooms, puts them back and sets the time back.
     pub(crate) has_repairs: bool,
     /// Whether the nodes keep a continuous backup.
     pub(crate) has_bucket: bool,
+    /// Whether the nodes keep their tables in real files, in every second run.
+    pub(crate) has_table_files: bool,
     /// The number of rooms above which the others sleep.
     pub(crate) rooms_awake: Option<usize>,
     /// The size above which a room refuses users, unless it is the default.
@@ -66,9 +71,11 @@ impl Subject {
             receivers: BTreeMap::new(),
             fatal: None,
             has_upgrades: false,
+            has_migration: false,
             has_purges: true,
             has_repairs: false,
             has_bucket: false,
+            has_table_files: false,
             rooms_awake: None,
             room_bytes_max: None,
             stopped: Arc::default(),

@@ -62,6 +62,8 @@ pub(crate) struct Observed {
     /// Whether a leader reuses the state that it computed before the commit, instead of running the reducer again after
     /// it.
     pub(crate) copies_at_once: bool,
+    /// Whether a higher version converts the state with the container's `migrate`.
+    pub(crate) has_migration: bool,
     /// The seed from which calls and views draw the time that they report, or `None` if they take no time.
     pub(crate) costs: Option<u64>,
     /// The calls that leaders have decided.
@@ -72,11 +74,27 @@ pub(crate) struct Observed {
 impl Observed {
     /// Wraps a container with call ids and state fingerprints only: no version offset and no filler in snapshots.
     pub(crate) fn plain(inner: Arc<Erased>, decided: Arc<Calls>, program: NodeProgram) -> Observed {
-        Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, costs: None, decided, program }
+        Observed {
+            inner,
+            version_ahead: 0,
+            ballast: 0,
+            copies_at_once: false,
+            has_migration: false,
+            costs: None,
+            decided,
+            program,
+        }
     }
 
     fn running(&self, program: NodeProgram) -> Observed {
         Observed { inner: self.inner.clone(), decided: self.decided.clone(), program, ..*self }
+    }
+
+    /// Changes the user's state as an upgrade from `from_version` to this code does.
+    pub(crate) fn convert(&self, from_version: u32, state: &mut AnyState) {
+        if self.has_migration && from_version < Container::version(self) {
+            Erased::migrate(&self.inner, Erased::version(&self.inner) - 1, state);
+        }
     }
 
     fn inner_rooms(&self) -> &dyn RoomAccess<AnyState, AnyMethod, AnyAction> {
@@ -434,7 +452,8 @@ impl Container for Observed {
         self.program.other_version().map(|program| self.running(program))
     }
 
-    fn migrate(&self, _: u32, state: &mut Self::State) {
+    fn migrate(&self, from_version: u32, state: &mut Self::State) {
+        self.convert(from_version, &mut state.state);
         // A sleeping room is converted in a state that already has the trail of the upgrade.
         if !conflux::on_copy::is_active() {
             state.trail = state.trail.after(self.program.runs().into(), b"upgrade");

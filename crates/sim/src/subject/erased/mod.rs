@@ -1,6 +1,6 @@
 //! Hides the types of the user's container, so that the simulation and its nodes are compiled only once.
 //!
-//! [`Erased`] has the methods that the simulation calls on the user's container. Those for upgrades are missing, because
+//! [`Erased`] has the methods that the simulation calls on the user's container. Most of those for upgrades are missing, because
 //! [`Observed`](super::observed::Observed) simulates upgrades by itself.
 
 mod typed;
@@ -94,6 +94,10 @@ impl Container for Erased {
 
     fn version(&self) -> u32 {
         self.container.version()
+    }
+
+    fn migrate(&self, from_version: u32, state: &mut AnyState) {
+        self.container.migrate(from_version, state);
     }
 
     fn code(&self) -> Digest {

@@ -106,6 +106,10 @@ impl<C: Container> Container for Typed<C> {
         self.inner().version()
     }
 
+    fn migrate(&self, from_version: u32, state: &mut AnyState) {
+        self.inner().migrate(from_version, state.get_mut());
+    }
+
     fn code(&self) -> Digest {
         self.inner().code()
     }
