@@ -68,6 +68,11 @@ const MESSAGES = {
   asyncMethod: () => 'returned a Promise; a method is synchronous: fetch first, then perform with the result',
   asyncMutation: () => 'returned a Promise; a mutation is synchronous: start other work with run',
   asyncView: () => 'returned a Promise; a view is synchronous',
+  asyncGuard: () => 'returned a Promise; it is synchronous: call reject to refuse the call',
+  /** @param {string} shown */
+  guardReturned: (shown) =>
+    `returned ${shown}, but must return nothing: call reject to refuse the call, as in if (isBanned) reject('...')`,
+  changeInGuard: () => 'is not available in beforeMutation, which changes nothing: call it in the mutation',
   needsObject: () => 'is a mutation, which needs a state that is an object',
   replacedState: () => 'replaced its state: change the properties instead, as in state.list = []',
   revealsState: () =>

@@ -82,6 +82,9 @@ fn of_kind(kind: &ScriptKind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method
     for (name, select) in &kind.declared.selects {
         users = users.with_sql(name, select.clone());
     }
+    if kind.has_guard {
+        users = users.with_guard();
+    }
     if kind.has_disguise {
         let heap = heap.clone();
         let nth = kind.nth;

@@ -56,6 +56,8 @@ pub struct Users<S, M> {
     without_arguments: Vec<Arc<str>>,
     /// The JSON of the shapes that pages rely on.
     contract: Option<Arc<str>>,
+    /// Whether a script has `beforeMutation`.
+    has_guard: bool,
 }
 
 // Not derived, because the state and the methods need not be `Clone`.
@@ -72,6 +74,7 @@ impl<S, M> Clone for Users<S, M> {
             is_revealing: self.is_revealing.clone(),
             without_arguments: self.without_arguments.clone(),
             contract: self.contract.clone(),
+            has_guard: self.has_guard,
         }
     }
 }
@@ -182,6 +185,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             is_revealing: None,
             without_arguments: Vec::new(),
             contract: None,
+            has_guard: false,
         }
     }
 
@@ -344,6 +348,20 @@ impl<S: 'static, M: 'static> Users<S, M> {
     #[must_use]
     pub fn contract(&self) -> Option<&str> {
         self.contract.as_deref()
+    }
+
+    /// Declares that a script has `beforeMutation`. The script runs that function by itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_guard(self) -> Self {
+        Users { has_guard: true, ..self }
+    }
+
+    /// Returns whether any kind has `beforeMutation`, which a leader of the previous release would not run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_guard(&self) -> bool {
+        self.has_guard
     }
 
     /// Returns `false` if the view is known to take no arguments.
@@ -571,6 +589,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
     #[must_use]
     pub fn of_kinds(kinds: &[RoomKind], rules: Vec<Self>, room_of: fn(&M) -> Option<&RoomName>) -> Self {
         let mut users = Users::none();
+        users.has_guard = rules.iter().any(|rules| rules.has_guard);
         let all = Arc::new(ByKind { kinds: kinds.to_vec(), rules });
         for (reader, name, _) in all.rules.iter().flat_map(|rules| &rules.readers) {
             if users.find(*reader, name).is_some() {
@@ -671,6 +690,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             is_revealing: self.is_revealing.map(predicate),
             without_arguments: self.without_arguments,
             contract: self.contract,
+            has_guard: self.has_guard,
         }
     }
 }

@@ -22,9 +22,16 @@ use crate::protocol::status::{EditionReport, TrialReport};
 /// Extra body bytes allowed in an upgrade request beyond the size limit of a script, for JSON syntax and escapes.
 const AROUND_BYTES: usize = 2 << 20;
 
-/// The newest version of the script semantics, which is `MUTATION_RULES` in `conflux-script`. An edition's `rules` are an upper
-/// limit, so a script has the same digest under this version as when a node loads it from its files.
-const NEWEST_RULES: u32 = 5;
+/// The versions of the script semantics that have these names in `conflux-script`.
+const MUTATION_RULES: u32 = 5;
+const GUARD_RULES: u32 = 6;
+
+/// Returns the `rules` for an edition that names none. They are an upper limit, so its script has the same digest as when a node
+/// loads it from these files. A node of the previous release refuses [`GUARD_RULES`], so only a script that may need them gets them.
+fn default_rules(files: &Value) -> u32 {
+    let mut texts = files.as_object().into_iter().flat_map(|files| files.values()).filter_map(Value::as_str);
+    if texts.any(|text| text.contains("beforeMutation")) { GUARD_RULES } else { MUTATION_RULES }
+}
 
 /// `GET /editions`: lists the versions of the code that the cluster has run.
 pub(crate) async fn editions(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
@@ -75,9 +82,9 @@ pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) 
         Some(mut edition) => {
             // Without `rules`, a script would be read as one of an early release, which had neither rooms nor mutations.
             if let Some(script) = edition.as_object_mut()
-                && script.contains_key("files")
+                && let Some(rules) = script.get("files").map(default_rules)
             {
-                script.entry("rules").or_insert(json!(NEWEST_RULES));
+                script.entry("rules").or_insert(json!(rules));
             }
             NewEdition::new(serde_json::to_vec(&edition).expect("it was JSON").into())
         }

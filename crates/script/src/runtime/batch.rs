@@ -5,6 +5,7 @@
 //! errors and values that are not plain.
 
 mod change;
+mod guard;
 mod mutations;
 mod parts;
 mod unique;
@@ -300,6 +301,13 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         if self.plain_this.is_none() {
             self.fill_context(call, room, place)?;
         }
+        let is_guarded = self.kind.has_guard && method < self.kind.public_count;
+        if is_guarded
+            && call.method.requester().caller().is_some()
+            && let Some(refusal) = self.run_guard(called, position)?
+        {
+            return Ok(refusal);
+        }
         if self.kind.is_mutation[method] {
             return self.run_called_mutation(called, method, position, length_max);
         }
@@ -377,10 +385,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
 
     /// Parses the rejection or failure of a method, as this crate's JavaScript has written it. Also returns its length.
     fn refusal(&self, method: usize, line: &str) -> (ScriptDecision, usize) {
-        match decision(line) {
-            Decision::Failed(failure) => (Decision::Failed(placed(failure, &self.kind.places[method])), line.len()),
-            other => (other, line.len()),
-        }
+        placed_decision(line, &self.kind.places[method])
     }
 
     /// Returns the decision for a call whose method must not run: it has the wrong kind of room, removes a room, or
@@ -812,13 +817,13 @@ fn milliseconds(batch: &BatchContext) -> f64 {
     number(u64::try_from(batch.stamps.elapsed.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Parses a rejection or failure from this crate's JavaScript: the letter `R` or `F`, followed by JSON.
-fn decision(line: &str) -> ScriptDecision {
-    match line.strip_prefix('R').map(conflux_core::plain_json::from_str) {
-        Some(Ok(rejection)) => Decision::Rejected(rejection),
-        Some(Err(error)) => {
-            Decision::Failed(Failure { message: format!("a rejection cannot be read: {error}"), at: None })
-        }
-        None => Decision::Failed(failure(line)),
-    }
+/// Parses a rejection or failure from this crate's JavaScript: the letter `R` or `F`, followed by JSON. A failure without a location
+/// gets `place`. Also returns the length of the text.
+fn placed_decision(line: &str, place: &Option<String>) -> (ScriptDecision, usize) {
+    let failure = match line.strip_prefix('R').map(conflux_core::plain_json::from_str) {
+        Some(Ok(rejection)) => return (Decision::Rejected(rejection), line.len()),
+        Some(Err(error)) => Failure { message: format!("a rejection cannot be read: {error}"), at: None },
+        None => failure(line),
+    };
+    (Decision::Failed(placed(failure, place)), line.len())
 }

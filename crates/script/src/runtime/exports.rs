@@ -71,6 +71,9 @@ pub(crate) struct ScriptKind {
     pub(crate) sampler_place: Option<String>,
     /// Whether the script exports `sample`.
     pub(crate) has_sampler: bool,
+    /// Whether the script exports `beforeMutation`.
+    pub(crate) has_guard: bool,
+    pub(crate) guard_place: Option<String>,
     /// How many of `methods` are public. The internal ones follow them.
     pub(crate) public_count: usize,
     /// The names of the script's views and selects.

@@ -61,6 +61,7 @@ pub(crate) fn load_script(
         adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem.to_string()) })?;
     sources.set_has_rooms(script.has_rooms);
     sources.set_has_mutations(script.has_mutations);
+    sources.set_has_guard(script.kinds.iter().any(|kind| kind.has_guard));
     if script.has_mutations {
         drafts.hide_schedule();
     }
@@ -73,9 +74,10 @@ pub(crate) fn load_script(
             invariant_place,
             migrator_place,
             sampler_place,
+            guard_place,
             ..
         } = kind;
-        let others = [reducer_place, invariant_place, migrator_place, sampler_place];
+        let others = [reducer_place, invariant_place, migrator_place, sampler_place, guard_place];
         places.iter_mut().chain(view_places).chain(hook_places).chain(others)
     });
     for place in places.chain([&mut script.sorter_place]).flatten() {
@@ -111,8 +113,14 @@ fn adopt<'js>(
     exports: Value<'js>,
     is_commonjs: bool,
 ) -> rquickjs::Result<Result<Script, ExportsError>> {
-    let arguments =
-        (exports, is_commonjs, sources.may_have_accessors(), sources.may_have_rooms(), sources.may_have_mutations());
+    let arguments = (
+        exports,
+        is_commonjs,
+        sources.may_have_accessors(),
+        sources.may_have_rooms(),
+        sources.may_have_mutations(),
+        sources.may_have_guard(),
+    );
     let adopted: Object<'js> = function(ctx, "adopt")?.call(arguments)?;
     if let Some(problem) = adopted.get("problem")? {
         return Ok(Err(ExportsError::Container(problem)));
@@ -188,6 +196,8 @@ fn adopt_kind<'js>(
         hook_places: adopted.get("hookPlaces")?,
         sampler_place: adopted.get("samplerPlace")?,
         has_sampler: adopted.get("sampler")?,
+        has_guard: adopted.get("hasGuard")?,
+        guard_place: adopted.get("guardPlace")?,
         public_count: adopted.get("publicCount")?,
         views: names[..views].iter().chain(declared.selects.iter().map(|(name, _)| name)).cloned().collect(),
         declared,

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use conflux_core::Digest;
 
-use crate::source::semantics_version::{IMMER_RULES, ROOM_RULES, RULES};
+use crate::source::semantics_version::{IMMER_RULES, MUTATION_RULES, ROOM_RULES, RULES};
 use crate::source::{Hashed, Sources, Text};
 
 impl Sources {
     /// Copies the files, to be run under the script semantics of the earlier release that computed the digest `code`.
     pub(crate) fn with_earlier_rules(&self, code: Digest) -> Sources {
-        let rules_max =
-            [ROOM_RULES, IMMER_RULES].into_iter().find(|rules| code == self.digest_by(*rules)).unwrap_or(RULES);
+        let rules_max = [MUTATION_RULES, ROOM_RULES, IMMER_RULES]
+            .into_iter()
+            .find(|rules| code == self.digest_by(*rules))
+            .unwrap_or(RULES);
         Sources { rules_max, ..self.copy() }
     }
 

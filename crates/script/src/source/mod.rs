@@ -22,7 +22,7 @@ use conflux_core::{Digest, text};
 use crate::base::contract_line::contract_in;
 use crate::base::line_table::LineTable;
 use crate::source::error::{ResolveError, ScriptEditionError, SourceFileError, UnsupportedSyntax};
-use crate::source::semantics_version::{IMMER_RULES, MUTATION_RULES, ROOM_RULES, RULES};
+use crate::source::semantics_version::{GUARD_RULES, IMMER_RULES, MUTATION_RULES, ROOM_RULES, RULES};
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
@@ -38,13 +38,15 @@ pub(crate) struct Sources {
     texts: Mutex<BTreeMap<String, Text>>,
     /// The files with their spread syntax rewritten into function calls, which QuickJS runs instead of the originals.
     pub(crate) rewritten: Arc<spread::Texts>,
-    /// The newest script semantics under which the files may run. It is lower than [`MUTATION_RULES`] if the cluster's
+    /// The newest script semantics under which the files may run. It is lower than [`GUARD_RULES`] if the cluster's
     /// history names an earlier version.
     rules_max: u32,
     /// Whether the script has rooms, which is known once it has loaded.
     has_rooms: AtomicBool,
     /// The same for mutations.
     has_mutations: AtomicBool,
+    /// The same for `beforeMutation`.
+    has_guard: AtomicBool,
     lines: OnceLock<Option<LineTable>>,
     call_also: OnceLock<bool>,
 }
@@ -111,9 +113,10 @@ impl Sources {
             entry: entry.into(),
             texts: Mutex::new(texts),
             rewritten: Arc::default(),
-            rules_max: MUTATION_RULES,
+            rules_max: GUARD_RULES,
             has_rooms: AtomicBool::new(false),
             has_mutations: AtomicBool::new(false),
+            has_guard: AtomicBool::new(false),
             lines: OnceLock::new(),
             call_also: OnceLock::new(),
         }
@@ -129,6 +132,7 @@ impl Sources {
             rules_max: self.rules_max,
             has_rooms: AtomicBool::new(false),
             has_mutations: AtomicBool::new(false),
+            has_guard: AtomicBool::new(false),
             lines: OnceLock::new(),
             call_also: OnceLock::new(),
         }
@@ -136,7 +140,9 @@ impl Sources {
 
     /// Returns the version of the script semantics under which the loaded files run.
     pub(crate) fn rules(&self) -> u32 {
-        if self.has_mutations.load(Ordering::Relaxed) {
+        if self.has_guard.load(Ordering::Relaxed) {
+            GUARD_RULES
+        } else if self.has_mutations.load(Ordering::Relaxed) {
             MUTATION_RULES
         } else if self.has_rooms.load(Ordering::Relaxed) {
             ROOM_RULES
@@ -160,6 +166,15 @@ impl Sources {
     /// Returns whether the script semantics know the exports `mutations` and `internalMutations`.
     pub(crate) fn may_have_mutations(&self) -> bool {
         self.rules_max >= MUTATION_RULES
+    }
+
+    /// Returns whether the script semantics know the export `beforeMutation`.
+    pub(crate) fn may_have_guard(&self) -> bool {
+        self.rules_max >= GUARD_RULES
+    }
+
+    pub(crate) fn set_has_guard(&self, has_guard: bool) {
+        self.has_guard.store(has_guard, Ordering::Relaxed);
     }
 
     pub(crate) fn set_has_mutations(&self, has_mutations: bool) {
@@ -196,7 +211,7 @@ impl Sources {
         if !files.contains_key(&entry) {
             return Err(ScriptEditionError::MissingEntry { entry });
         }
-        if let Some(rules) = rules.filter(|rules| !(IMMER_RULES..=MUTATION_RULES).contains(rules)) {
+        if let Some(rules) = rules.filter(|rules| !(IMMER_RULES..=GUARD_RULES).contains(rules)) {
             return Err(ScriptEditionError::UnknownRules { rules });
         }
         let sources = Sources::in_memory(&entry, files.into_iter().map(|(name, text)| (name, text.into())));

@@ -5,8 +5,9 @@ const METHOD_NAME = /^[\p{L}_$][\p{L}\p{N}_$.-]*$/u;
 const problem = (message) => ({ problem: message });
 
 // Takes what the script exports; gives what is wrong with it, or what Rust has to know.
-function adopt(exports, isPlain, mayHaveAccessors, allowsRooms, mayHaveMutations) {
+function adopt(exports, isPlain, mayHaveAccessors, allowsRooms, mayHaveMutations, mayHaveGuard) {
   allowsMutations = mayHaveMutations;
+  allowsGuard = mayHaveGuard;
   if (mayHaveAccessors) look.closely = true;
   // Nothing is exported: nothing says which form is meant.
   const isBare = isPlain && typeof exports === 'object' && exports !== null && keys(exports).length === 0;
@@ -23,6 +24,7 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms, mayHaveMutations
     // Beside a default export with methods, `rooms` is the application's own name.
     if (!rules.hasKinds(source) || source.default.methods !== undefined || rules.hasMutations(source.default)) source = source.default;
   }
+  refuseGuardBeside(exports, source);
   if (typeof source.invariantOfAll === 'function') invariantOfAll = source.invariantOfAll;
   if (allowsRooms && rules.hasKinds(source)) return adoptKinds(source);
   const described = adoptContainer(source, { isPlain, isMarked: exports.__esModule === true, how, allowsRooms });
@@ -103,6 +105,7 @@ function adoptContainer(source, file) {
   });
   adoptUsers(parts);
   adoptHooks(parts);
+  adoptGuard(source);
   if (names.length === 0) return noMethods;
   let version = 1;
   // Only in a kind, or beside `migrate`: otherwise the name is the script's own.
@@ -114,7 +117,7 @@ function adoptContainer(source, file) {
     ignoredVersion: !hasVersion && typeof source.version === 'number' && source.version !== 1 ? (source.version > 0 ? source.version >>> 0 : 0) : undefined,
     publicCount, viewNames, viewCount, signalCount, viewPlaces, viewLengths, revealing, disguiser: disguiser !== null, declared: parts.declared,
     migrator: migrator !== null, migratorPlace: place(migrator),
-    hasHooks, hookPlaces,
+    hasHooks, hookPlaces, hasGuard: guard !== null, guardPlace: place(guard),
     sampler: sampler !== null, samplerPlace: place(sampler), invariant: invariant !== null, invariantPlace: place(invariant),
   };
 }

@@ -3,12 +3,12 @@
 const kinds = [];
 let selected = 0, sorter = null, isSorting = false;
 
-const currentKind = () => ({ methods, names, mutationNames, publicMutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks });
+const currentKind = () => ({ methods, names, mutationNames, publicMutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks, guard });
 
 function select(nth) {
   if (nth === selected) return;
   selected = nth;
-  ({ methods, names, mutationNames, publicMutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks } = kinds[nth]);
+  ({ methods, names, mutationNames, publicMutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks, guard } = kinds[nth]);
 }
 
 // Returns what Rust has to know about each kind, or a problem.
@@ -16,12 +16,14 @@ function adoptKinds(source) {
   const listed = rules.kindsOf(source, allowsMutations), described = [];
   if (typeof listed === 'string') return { problem: listed };
   hasRooms = true;
+  refuseGuardIn(source, 'beside "rooms"', 'export it from each kind that it is to guard');
   sorter = source.sortRoom ?? null;
   const ofKind = (nth, { problem }) => ({ problem: 'the kind "' + listed[nth][0] + '": ' + problem });
   for (let nth = 0; nth < listed.length; nth++) {
     [methods, names, places, lengths, viewFunctions, viewNames, viewPlaces, viewLengths] = [[], [], [], [], [], [], [], []];
     [hooks, hasHooks, hookPlaces, viewSubjects] = [[], [], [], []];
     if (listed[nth][1].invariantOfAll !== undefined) refuse(MESSAGES.invariantInKind(listed[nth][0]));
+    refuseGuardBeside(source.rooms[listed[nth][0]], listed[nth][1]);
     described[nth] = adoptContainer(listed[nth][1], null);
     if (described[nth].problem !== undefined) return ofKind(nth, described[nth]);
     kinds[selected = nth] = currentKind();
