@@ -14,6 +14,7 @@ use crate::api::lookup::{COUNT_ROWS_MAX, FIND_ROWS_MAX, IndexScan, Lookup, Looku
 use crate::api::table_rows::{Replacement, set_room_ids};
 use crate::api::tables::Table;
 use crate::base::failure::Failure;
+use crate::base::newest_level::require_newest;
 use crate::base::room::RoomName;
 
 /// A row with `room` and all columns of its table.
@@ -116,6 +117,7 @@ pub fn with_reader<T>(reader: Arc<dyn TableReader>, work: impl FnOnce() -> T) ->
 }
 
 fn reader() -> Result<Arc<dyn TableReader>, LookupError> {
+    require_newest("a lookup in a table")?;
     READER.with_borrow(Clone::clone).ok_or(LookupError::NoReader)
 }
 

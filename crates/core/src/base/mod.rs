@@ -14,6 +14,7 @@ pub(crate) mod json_size;
 pub mod laps;
 pub mod long;
 pub mod mutation;
+pub(crate) mod newest_level;
 pub mod on_copy;
 pub mod overrun;
 pub mod panics;

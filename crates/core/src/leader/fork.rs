@@ -27,7 +27,7 @@ use crate::base::room::RoomName;
 use crate::base::{panics, random};
 use crate::leader::depth_guard::{LEVELS_MAX, Nesting};
 use crate::log::batch::{Audit, Batch, ChosenId, ELAPSED_MAX, Header, Record, Verdict};
-use crate::log::level::Addendum;
+use crate::log::level::{Addendum, FORMAT_LEVEL, at_level};
 use crate::log::roster::{Roster, RosterChange};
 use crate::log::shared_action::{SharedAction, Together};
 use crate::reflect::call::CallError;
@@ -400,6 +400,7 @@ impl<C: Container> Fork<C> {
         let mut ran = Vec::new();
         if !calls.is_empty() {
             let key = self.addendum.as_ref().map(|addendum| addendum.key);
+            let level = self.addendum.as_ref().map_or(FORMAT_LEVEL, |addendum| addendum.level);
             let run = || {
                 let (Decided { decisions, .. }, reached) = reach::collect(|| self.decide(&context, calls));
                 let count = decisions.len();
@@ -411,7 +412,7 @@ impl<C: Container> Fork<C> {
                 let needs_review = !reached.is_empty() || user_calls.values().any(|user| user.is_measured);
                 if needs_review { self.describe(seed, &records, &open[..count], reached) } else { Vec::new() }
             };
-            ran = random::scope(seed, key, || reach::with_kept_seeds(seeds, run));
+            ran = at_level(level, || random::scope(seed, key, || reach::with_kept_seeds(seeds, run)));
         }
         let first = sweep.into_iter().chain(roster.map(Record::Roster)).chain(opens.into_iter().map(Record::Open));
         records.splice(0..0, first);

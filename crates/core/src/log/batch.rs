@@ -12,7 +12,7 @@ use crate::base::ids::{BatchId, CallNumber, Index, REQUEST_ID_BYTES_MAX, Session
 use crate::base::payload_error::PayloadError;
 use crate::base::random::{self, RandomKey};
 use crate::log::edition::Upgrade;
-use crate::log::level::Addendum;
+use crate::log::level::{Addendum, FORMAT_LEVEL, at_level};
 use crate::log::roster::Roster;
 use crate::log::shared_action::{SharedAction, Together};
 use crate::value::payload::Payload;
@@ -295,9 +295,10 @@ impl<C: Container> Batch<C> {
         self.addendum().map(|addendum| addendum.key)
     }
 
-    /// Runs `work` with the context of this batch, including its random key.
+    /// Runs `work` with the context of this batch, including its random key and its format level.
     pub fn with_context<R>(&self, work: impl FnOnce(&BatchContext) -> R) -> R {
-        random::scope(self.header.seed, self.key(), || work(&self.header.context()))
+        let level = self.addendum().map_or(FORMAT_LEVEL, |addendum| addendum.level);
+        at_level(level, || random::scope(self.header.seed, self.key(), || work(&self.header.context())))
     }
 
     /// Returns the size of the records in memory, excluding the data they point to.

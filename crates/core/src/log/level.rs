@@ -8,7 +8,7 @@
 //! | 5 | request ids that belong to their caller; a field for the time of a purge; actions that change several rooms |
 //! | 6 | the patches of mutations, whose request ids keep only the result; the receipts of outboxes; the wide window of imports |
 //! | 7 | a time that is set back; holds; rooms that an import puts; the tables that an upgrade keeps |
-//! | 8 | imports that repeat open work; an operator's changes to timers and effects. The layouts are those of level 7 |
+//! | 8 | imports that repeat open work; an operator's changes to timers and effects; lookups and jobs. The layouts are those of level 7 |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader raises
 //! older data to [`LEADER_LEVEL_MIN`] at once, and goes further only if all members support the new level.
@@ -19,12 +19,10 @@ use smol_str::SmolStr;
 
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
+pub use crate::base::newest_level::{FORMAT_LEVEL, at_level, needs_format_level, require_newest};
 use crate::base::random::RandomKey;
 use crate::log::holds::{HoldChange, ImportPiece};
 use crate::log::kept_tables::{put_table_names, read_table_names};
-
-/// The highest version of the log and snapshot formats that this release of conflux supports. Every cluster reaches it.
-pub const FORMAT_LEVEL: u8 = 8;
 
 /// The lowest format level that a leader writes. It is the highest level of the previous release, which is the only other
 /// release that may be a member. Batches and snapshots of lower levels are still applied and saved.
@@ -46,16 +44,6 @@ pub const RECEIPTS_LEVEL: u8 = 6;
 /// The lowest format level at which an operator can set the cluster's time back, hold rooms and replace them.
 #[doc(hidden)]
 pub const REPAIR_LEVEL: u8 = 7;
-
-/// Returns the text with which a cluster below [`FORMAT_LEVEL`] refuses a `task`, such as "an import of rooms".
-///
-/// That level is the gate for every feature that a node of the previous release would get wrong.
-#[must_use]
-pub fn needs_format_level(task: &str) -> String {
-    format!(
-        "{task} needs format level {FORMAT_LEVEL}: start all nodes with this release, and run `conflux upgrade --format-level`"
-    )
-}
 
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;
