@@ -48,12 +48,21 @@ fn in_table(table: &Table, fault: TableFault) -> TableFault {
     TableFault { message: format!("the table {:?}: {}", table.name, fault.message), ..fault }
 }
 
-/// Returns the columns of an index in the file. With the room at its end, the index lets a select of one room skip the rows of
-/// the other rooms.
-pub(super) fn stored_columns(declared: &[String]) -> Vec<String> {
-    let has_room = declared.iter().any(|column| column == "room" || column == "room desc");
-    let room = (!has_room).then(|| "room".to_owned());
-    declared.iter().cloned().chain(room).collect()
+/// Returns the name that SQLite gives to the index on a table's room and keys.
+pub(super) fn unique_index_name(table: &Table) -> String {
+    format!("sqlite_autoindex__{}_1", table.name)
+}
+
+/// Returns the names of an index's columns in the file. The room lets a select of one room skip the rows of the other rooms, and
+/// the keys give lookups a total order.
+pub(super) fn stored_columns(table: &Table, declared: &[String]) -> Vec<String> {
+    table.order_of(declared).map(|(name, _)| name.to_owned()).collect()
+}
+
+/// Returns the list for `order by` or `create index`. Each column comes with whether it descends.
+pub(super) fn ordering<'a>(columns: impl Iterator<Item = (&'a str, bool)>) -> String {
+    let term = |(name, descends): (&str, bool)| format!(r#""{name}"{}"#, if descends { " desc" } else { "" });
+    Vec::from_iter(columns.map(term)).join(", ")
 }
 
 impl Database {
@@ -125,19 +134,24 @@ impl Database {
         indexes.collect()
     }
 
+    fn columns_of_index(&self, index: &str) -> rusqlite::Result<Vec<String>> {
+        let mut statement = self.connection.prepare(&format!(r#"pragma main.index_info("{index}")"#))?;
+        let columns = statement.query_map([], |row| row.get("name"))?;
+        columns.collect()
+    }
+
     fn set_indexes(&self, table: &Table) -> Result<(), TableFault> {
         let name = &table.name;
-        let present = self.indexes_of(table)?;
-        for index in
-            present.iter().filter(|index| table.indexes.iter().all(|columns| index_name(table, columns) != **index))
-        {
-            self.connection.execute_batch(&format!(r#"drop index "{index}""#))?;
+        for index in self.indexes_of(table)? {
+            let declared = table.indexes.iter().find(|columns| index_name(table, columns) == index);
+            // An earlier release has given the same name to an index without the keys.
+            if declared.map(|columns| stored_columns(table, columns)) != Some(self.columns_of_index(&index)?) {
+                self.connection.execute_batch(&format!(r#"drop index "{index}""#))?;
+            }
         }
         for columns in &table.indexes {
-            let quoted =
-                |it: &String| it.strip_suffix(" desc").map_or(format!("\"{it}\""), |it| format!("\"{it}\" desc"));
             let index = index_name(table, columns);
-            let columns = Vec::from_iter(stored_columns(columns).iter().map(quoted)).join(", ");
+            let columns = ordering(table.order_of(columns));
             self.connection
                 .execute_batch(&format!(r#"create index if not exists "{index}" on "_{name}" ({columns})"#))?;
         }

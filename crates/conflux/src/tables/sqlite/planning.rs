@@ -12,7 +12,7 @@ use crate::tables::schema::Schema;
 use crate::tables::sqlite::confine::{RoomRowsAccess, confined};
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::estimates::{COARSE_ROWS, TABLE_ROWS};
-use crate::tables::sqlite::layout::{column_set, index_name, names, stored_columns};
+use crate::tables::sqlite::layout::{column_set, index_name, stored_columns, unique_index_name};
 use crate::tables::sqlite::recording_table::recording_name;
 
 /// Each further coarse column of an index divides the rows by this.
@@ -32,10 +32,7 @@ struct IndexStatistics {
 /// Returns the rows that share the values of an index's first column, of its first two, and so on. Returns `None` if the first
 /// column is not coarse.
 fn rows_per_prefix(table: &Table, coarse: ColumnSet, columns: &[String]) -> Option<Vec<usize>> {
-    let is_coarse = |column: &&String| {
-        let name = column.strip_suffix(" desc").unwrap_or(column);
-        column_set(table, [name].into_iter()) & coarse != 0
-    };
+    let is_coarse = |column: &&String| column_set(table, [column.as_str()].into_iter()) & coarse != 0;
     let leading = columns.iter().take_while(is_coarse).count();
     if leading == 0 {
         return None;
@@ -60,32 +57,23 @@ fn statistics_of(table: &Table, coarse: ColumnSet) -> Vec<IndexStatistics> {
         IndexStatistics { table: format!("_{}", table.name), index, estimates }
     };
     let mut all = Vec::new();
-    if let Some(mut rows) = rows_per_prefix(table, coarse, &unique_columns(table)) {
+    if let Some(mut rows) = rows_per_prefix(table, coarse, &stored_columns(table, &[])) {
         rows[table.keys.len()] = 1;
         all.push(statistics(unique_index_name(table), rows));
     }
     for columns in &table.indexes {
-        if let Some(rows) = rows_per_prefix(table, coarse, &stored_columns(columns)) {
+        if let Some(rows) = rows_per_prefix(table, coarse, &stored_columns(table, columns)) {
             all.push(statistics(index_name(table, columns), rows));
         }
     }
     all
 }
 
-/// Returns the name that SQLite gives to the index on a table's room and keys.
-fn unique_index_name(table: &Table) -> String {
-    format!("sqlite_autoindex__{}_1", table.name)
-}
-
-fn unique_columns(table: &Table) -> Vec<String> {
-    ["room".to_owned()].into_iter().chain(names(&table.keys).cloned()).collect()
-}
-
 /// Returns a step of a plan with the names that the author of the tables knows.
 pub(super) fn with_declared_names(step: &str, tables: &[Table]) -> String {
     let declared = |word: &str| {
         if let Some(table) = tables.iter().find(|table| word == unique_index_name(table)) {
-            return format!("{}({})", table.name, unique_columns(table).join(", "));
+            return format!("{}({})", table.name, stored_columns(table, &[]).join(", "));
         }
         let name = word.strip_prefix("main.").unwrap_or(word);
         name.strip_prefix('_').unwrap_or(name).to_owned()
