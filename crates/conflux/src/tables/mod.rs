@@ -7,6 +7,7 @@
 
 mod bounds;
 mod cell;
+mod change_log;
 mod condition;
 mod conversion;
 mod copy;
@@ -17,6 +18,7 @@ mod locking;
 mod moment;
 mod next_tables;
 mod open_selects;
+mod overlay;
 mod overruns;
 mod parameters;
 mod preparation;
@@ -28,6 +30,7 @@ mod runner;
 mod scan;
 mod schema;
 mod scratch;
+mod scratch_reader;
 mod shared;
 mod source;
 #[cfg(feature = "tables")]
@@ -56,6 +59,8 @@ pub use run::{EarlierRun, RecordedRun};
 pub(crate) use run::{SelectLife, SelectRequest};
 pub(crate) use scan::ScanExtent;
 pub use scratch::{Scratch, check};
+#[doc(hidden)]
+pub use scratch_reader::ScratchReader;
 pub(crate) use shared::{FollowedPage, WriterProgress};
 pub use shared::{Reading, SqlLane, Tables};
 pub(crate) use source::{RowSource, UntriedRooms};

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use conflux_core::lookups::{FoundRow, IndexScan};
+use conflux_core::tables::Replacement;
 use conflux_core::{Index, Table};
 use serde_json::{Map, Value};
 
@@ -14,12 +16,14 @@ use crate::tables::reads::WrittenRows;
 use crate::tables::results::TableFault;
 use crate::tables::run::{SelectRun, Witness};
 use crate::tables::scan::{ComparedRooms, ScanPosition, ScannedState};
-use crate::tables::schema::{Schema, TableSet};
+use crate::tables::schema::{Integers, Schema, TableSet};
 use crate::tables::source::{Declarations, FoundRows, RowSource};
 
 const MISSING: &str = "the container has tables or selects: enable the Cargo feature `tables` of `conflux`";
 
 pub(super) enum Database {}
+
+pub(super) enum OverlayTable {}
 
 /// Leaves the files of another build, which a purge then reports.
 pub(super) fn delete(_: &Path) {}
@@ -84,7 +88,26 @@ impl Database {
         fn verify_awake(&dyn RowSource) -> Result<(), TableFault>;
         fn compare_rooms(&ScannedState, ScanPosition) -> Result<ComparedRooms, TableFault>;
         fn start_again(&Schema, TableSet) -> Result<(), TableFault>;
+        fn attach_overlay() -> Result<(), TableFault>;
         fn has_purged(u64) -> bool;
         fn purge(&Schema, u64) -> Result<(), TableFault>;
+    }
+}
+
+impl OverlayTable {
+    pub(super) fn create(database: &Database, _: &Table, _: Integers) -> Result<OverlayTable, TableFault> {
+        match *database {}
+    }
+
+    pub(super) fn table(&self) -> &Table {
+        match *self {}
+    }
+
+    never! {
+        fn size() -> usize;
+        fn clear(&Database) -> Result<(), TableFault>;
+        fn replace(&Database, &str, Replacement) -> Result<(), TableFault>;
+        fn find(&Database, &IndexScan<'_>) -> Result<Vec<FoundRow>, TableFault>;
+        fn count(&Database, &IndexScan<'_>) -> Result<usize, TableFault>;
     }
 }

@@ -17,6 +17,7 @@ mod long_run;
 mod math;
 mod memory;
 mod next_file;
+mod overlay_table;
 mod planning;
 #[cfg(test)]
 mod planning_tests;
@@ -28,6 +29,7 @@ mod recording_table;
 #[cfg(test)]
 mod recording_tests;
 mod rows;
+mod scan_sql;
 mod scope;
 mod search;
 #[cfg(test)]
@@ -39,4 +41,5 @@ mod values;
 
 pub(super) use database::{Database, delete, missing_file};
 pub(super) use next_file::{delete_next, require_space};
+pub(super) use overlay_table::OverlayTable;
 pub use search::fuzz_search;

@@ -1,7 +1,7 @@
 //! Converts between the values of JSON and those of SQLite.
 
-use conflux_core::ColumnType;
 use conflux_core::tables::Column;
+use conflux_core::{ColumnType, Table};
 use rusqlite::types::{Value as SqlValue, ValueRef};
 use serde_json::Value;
 
@@ -31,7 +31,7 @@ pub(super) fn plain_definition((name, column_type): &Column) -> String {
 }
 
 /// Returns the type under which a column is declared. SQLite reports it for the columns of a result.
-fn declared(column_type: ColumnType) -> &'static str {
+pub(super) fn declared(column_type: ColumnType) -> &'static str {
     match column_type {
         ColumnType::Integer => "INTEGER",
         ColumnType::Real => "REAL",
@@ -87,6 +87,16 @@ pub(super) fn key(key: &str, column_type: ColumnType) -> SqlValue {
         // SQLite converts text that looks like a number up to its first NUL, but never converts a blob.
         _ if key.contains('\0') || key.trim().parse::<f64>().is_ok() => SqlValue::Blob(key.into()),
         _ => SqlValue::Text(key.into()),
+    }
+}
+
+/// Converts the value of a lookup's condition exactly as the writer converts the values of that column.
+pub(super) fn condition(table: &Table, column: &str, value: &Value) -> SqlValue {
+    let type_in = |columns: &[Column]| columns.iter().find(|(name, _)| name == column).map(|(_, it)| *it);
+    match (type_in(&table.keys), value) {
+        (Some(column_type), Value::String(text)) => key(text, column_type),
+        // The column `room` is neither a key nor a field.
+        (of_key, _) => field(value.clone(), of_key.or_else(|| type_in(&table.fields)).unwrap_or(ColumnType::Text)),
     }
 }
 

@@ -69,6 +69,10 @@ impl Runtime<Self> for Adding {
     ) -> conflux::tables::Replacements {
         Derived(self).rows(earlier, state, rooms, tables)
     }
+
+    fn awake_rooms(&self, _: &(u64, Vec<u32>)) -> Option<std::sync::Arc<dyn conflux_core::lookups::AwakeRooms>> {
+        None
+    }
 }
 
 impl Container for Adding {
