@@ -7,11 +7,11 @@ import { directory } from '../launcher/processes.js'
 
 const execute = promisify(execFile)
 
-const fileOf = (/** @type {{ id: string }} */ node) => join(directory, node.id, 'rooms')
+const fileOf = (/** @type {{ id: string }} */ node, name = 'rooms') => join(directory, node.id, name)
 
-/** Drops the nodes' files from the page cache. @param {{ id: string }[]} nodes */
-export async function coolCaches(nodes) {
-  for (const file of nodes.map(fileOf).filter(existsSync))
+/** Drops one file of each node from the page cache. @param {{ id: string }[]} nodes */
+export async function coolCaches(nodes, name = 'rooms') {
+  for (const file of nodes.map((node) => fileOf(node, name)).filter(existsSync))
     await execute('dd', [`of=${file}`, 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0'])
 }
 

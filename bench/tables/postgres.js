@@ -1,4 +1,4 @@
-/** Starts the two processes of the peer: PostgreSQL, and the server to which the users connect. */
+/** Starts the processes of the peer: PostgreSQL, its standby, and the server to which the users connect. */
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, readdirSync } from 'node:fs'
@@ -16,8 +16,8 @@ function programsOfDebian() {
   return join(root, version ?? fail('PostgreSQL is missing: `sudo apt-get install postgresql`'), 'bin')
 }
 
-/** Starts PostgreSQL with synced commits, and returns once it accepts queries. */
-export async function startPostgres() {
+/** Creates a data directory with one of PostgreSQL's programs, and returns once its server accepts queries. @param {string} creator @param {string[]} options */
+async function startServer(creator, options) {
   const programs = process.env.CONFLUX_POSTGRES ?? programsOfDebian()
   const [port] = await freePorts(1)
   const data = join(directory, `postgres${port}`)
@@ -27,15 +27,7 @@ export async function startPostgres() {
   chmodSync(directory, 0o777)
   execFileSync(
     prefix[0],
-    [
-      ...prefix.slice(1),
-      join(programs, 'initdb'),
-      '--username=postgres',
-      '--auth=trust',
-      '--no-locale',
-      '--encoding=UTF8',
-      data,
-    ],
+    [...prefix.slice(1), join(programs, creator), '--username=postgres', `--pgdata=${data}`, ...options],
     { cwd: directory },
   )
   const settings = [
@@ -56,15 +48,37 @@ export async function startPostgres() {
   ])
   const database = new pg.Pool({ host: '127.0.0.1', port, user: 'postgres' })
   await until('PostgreSQL', () => database.query('select 1').catch(() => false))
-  const { rows } = await database.query('show server_version')
-  console.log(`  PostgreSQL ${rows[0].server_version}`)
   return { pid, port, database }
 }
 
-/** @param {number} databasePort */
-export async function startPeerServer(databasePort) {
+/** Starts PostgreSQL with synced commits, and returns once it accepts queries. */
+export async function startPostgres() {
+  const server = await startServer('initdb', ['--auth=trust', '--no-locale', '--encoding=UTF8'])
+  const { rows } = await server.database.query('show server_version')
+  console.log(`  PostgreSQL ${rows[0].server_version}`)
+  return server
+}
+
+/** Starts a copy of a server, and returns once each commit waits until the copy has synced it. @param {{ port: number, database: pg.Pool }} primary */
+export async function startStandby({ port, database }) {
+  const source = ['--host=127.0.0.1', `--port=${port}`]
+  const standby = await startServer('pg_basebackup', [
+    '--write-recovery-conf',
+    '--checkpoint=fast',
+    ...source,
+  ])
+  await standby.database.end()
+  await database.query(`alter system set synchronous_standby_names = '*'`)
+  await database.query('select pg_reload_conf()')
+  const confirming = `select from pg_stat_replication where state = 'streaming' and sync_state = 'sync'`
+  await until('the standby', async () => (await database.query(confirming)).rowCount === 1)
+  return { pid: standby.pid }
+}
+
+/** @param {number} databasePort @param {string} [script] another server with the same messages */
+export async function startPeerServer(databasePort, script = SERVER) {
   const [port] = await freePorts(1)
-  const pid = await start(process.execPath, [SERVER, String(port), String(databasePort)])
+  const pid = await start(process.execPath, [script, String(port), String(databasePort)])
   await until('the peer', () => responds(`http://127.0.0.1:${port}`))
   let users = 0
 

@@ -24,6 +24,7 @@ Commands:
   scale     3, 6 and 9 nodes with 0.15 cores each, with one log and with three; prints tables. It needs root
   server    signals against Colyseus, routes against Node alone, and effects by server functions; prints a table
   tables    selects among a million issues and in a catalogue, against PostgreSQL, and the cost of tables, an import and a rebuild; prints tables
+  lookups   sign-ups with unique handles and a quota, against PostgreSQL with a standby, and a job in many rooms; prints tables
   texts     a keystroke in a Yjs document, against Hocuspocus, and a large paste, against plain Yjs; prints tables
   keep      the cost of the continuous backup, what a lost machine loses, an outage of the bucket, and restores; prints a table
   devtools  the devtools page in Chromium under load, with a long history and with large states; prints a table
@@ -40,13 +41,14 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench scale [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench server [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench tables [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
+       cargo xtask bench lookups [--rounds N] [--only SECTION,...] [--scale FACTOR] [--size N] [--filled DIR] [--conflux PATH]
        cargo xtask bench texts [--only keystrokes,paste] [--rounds N] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench keep [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench devtools [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
 
 Options:
   --seconds S            the duration of each measurement (default: 2; users: 4; cards: 5)
-  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours, large, writes, sleep, scale, server, tables, texts, keep and devtools: 3)
+  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours, large, writes, sleep, scale, server, tables, lookups, texts, keep and devtools: 3)
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
   --only SECTION         transfer: stores or rooms; users: sockets or transfers; cards: any of load, quiet, cost, size, failover, timers and webhooks;
@@ -54,14 +56,17 @@ Options:
                          server: any of signals, routes and effects; scale: any of cards and calls; writes: any of transfers, list, cards and sizes;
                          tables: any of boards, page, search, live, rate, selects, rooms, calls, import and rebuild;
                          for its catalogue, matches, filter, feed, likes and deploy;
+                         lookups: any of quota, awake, asleep, signups and quiet;
                          keep: any of calls, loss, outage and restore;
                          sleep: any of calls, restart, away, repair, backup, purge and upgrade; scatter ages the file first, and small has ten million small rooms
   --subjects NAME,...    users: rust, script, postgres; cards: ws, colyseus, objects, rust, script, reducer, one, single. A partial run writes no page
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
-  --scale FACTOR         multiplies the rates, sizes and durations of neighbours, large, writes, sleep, scale, server, tables, texts, keep and devtools (default: 1)
-  --conflux PATH         the program that transfer (between rooms), neighbours, large, writes, sleep, scale, server, tables, texts, keep and devtools measure (default: target/dist/conflux, which is built first)
+  --size N               the number of users among whom lookups measures sign-ups (default: 1000000)
+  --filled DIR           where lookups keeps the nodes' data with those users, so that later runs need no fill
+  --scale FACTOR         multiplies the rates, sizes and durations of neighbours, large, writes, sleep, scale, server, tables, lookups, texts, keep and devtools (default: 1)
+  --conflux PATH         the program that transfer (between rooms), neighbours, large, writes, sleep, scale, server, tables, lookups, texts, keep and devtools measure (default: target/dist/conflux, which is built first)
 
 When run as root, this installs missing peers from Debian's packages. Otherwise it skips them and prints how to install them.
 npm installs the dependencies of the servers in Node. Keep the machine otherwise idle. The defaults take about an hour, and
@@ -122,15 +127,15 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     }
     if let ["tables", rest @ ..] = words {
         return of_scripts(root, "tables", rest, || {
-            let why = "it is the peer: `sudo apt-get install postgresql`";
-            package(root, "postgresql", Path::new("/usr/bin/pg_ctlcluster").exists(), why)?;
-            package(
-                root,
-                "sqlite3",
-                on_path("sqlite3"),
-                "it is the peer of an import: `sudo apt-get install sqlite3`",
-            )?;
-            run(root, "npm install --no-package-lock --prefix bench/tables", &[])
+            let why = "it is the peer of an import: `sudo apt-get install sqlite3`";
+            package(root, "sqlite3", on_path("sqlite3"), why)?;
+            install_postgres(root)
+        });
+    }
+    if let ["lookups", rest @ ..] = words {
+        return of_scripts(root, "lookups", rest, || {
+            install_postgres(root)?;
+            run(root, "npm install --no-package-lock --prefix bench/lookups", &[])
         });
     }
     if let ["texts", rest @ ..] = words {
@@ -224,6 +229,13 @@ fn of_scripts(
         run(root, "cargo build --profile dist -p conflux-cli --bin conflux", &[])?;
     }
     run(root, line("").trim_end(), &[])
+}
+
+/// Installs PostgreSQL, and the dependencies of `bench/tables/postgres.js`, which starts it.
+fn install_postgres(root: &Path) -> Result<(), Failure> {
+    let is_there = std::env::var_os("CONFLUX_POSTGRES").is_some() || Path::new("/usr/bin/pg_ctlcluster").exists();
+    package(root, "postgresql", is_there, "it is the peer: `sudo apt-get install postgresql`")?;
+    run(root, "npm install --no-package-lock --prefix bench/tables", &[])
 }
 
 /// Installs Chromium and its driver, in which the devtools page runs.

@@ -44,7 +44,7 @@ pub(crate) fn bench(root: &Path) -> Result<(), Failure> {
 
     // The checks use the tools and the types of the npm package, and the types of the peers.
     build_javascript(root)?;
-    for folder in ["launcher", "cards", "tables", "texts"] {
+    for folder in ["launcher", "cards", "tables", "lookups", "texts"] {
         run(&bench.join(folder), "npm install --no-package-lock --ignore-scripts --no-audit --no-fund", &[])?;
     }
     let unreadable = |error: std::io::Error| format!("cannot list {}: {error}", bench.display());

@@ -67,7 +67,7 @@ Search for bugs, and measure:
           see `cargo xtask chaos --help`
   soak [--only PART,...] [--minutes N] [--from SEED]
           many seeds, long chaos, the previous release and other platforms; see `cargo xtask soak --help`
-  bench [compare|transfer|users|cards|neighbours|large|writes|sleep|scale|server|tables|texts|keep|devtools]
+  bench [compare|transfer|users|cards|neighbours|large|writes|sleep|scale|server|tables|lookups|texts|keep|devtools]
           benchmark conflux against its peers, the machine's limits and databases; see `cargo xtask bench --help`
 
 Repeat one step:
