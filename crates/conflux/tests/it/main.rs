@@ -27,6 +27,8 @@ mod recover;
 mod repair;
 mod request_ids;
 mod rooms;
+#[cfg(feature = "tables")]
+mod rust_lookups;
 mod scenarios;
 mod script_deploys;
 mod skipping;
