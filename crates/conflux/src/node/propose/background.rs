@@ -60,6 +60,7 @@ impl<C: Container> Term<C> {
             asked.pay(|costs, _| self.charge_hooks(costs, proposer.node.now()));
         }
         self.planner.start_effects(leadership.applied, now);
+        self.planner.jobs.commit(leadership.applied);
         // A visit matters only if its room may sleep.
         if store.sleeping().count() == 0 {
             self.planner.visited.clear();

@@ -44,6 +44,7 @@ impl<C: Container> Term<C> {
                     }),
                     CallOrigin::Leader(_) => {
                         for (room, (time, wasted)) in own_times(&calls, stalled) {
+                            let time = if self.is_spare_time { Duration::ZERO } else { time };
                             self.scheduler.charge_own_calls(room, time, wasted, now);
                         }
                     }
@@ -52,6 +53,7 @@ impl<C: Container> Term<C> {
                 self.call_timer.report(&calls, &rooms, &proposer.usage);
                 self.scheduler.charge_rooms(rooms.into_iter().map(|(room, sum)| (room, sum.calls, sum.time)), now)
             }
+            Tried::Discarded(_) if self.is_spare_time => self.scheduler.charge([], now),
             // The calls that have caused a discard pay for it in equal parts.
             Tried::Discarded(_) => {
                 let causes =

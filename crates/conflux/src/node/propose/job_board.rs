@@ -55,7 +55,13 @@ impl JobBoard {
 
     /// Adds an open job, or updates it.
     pub(super) fn show(&self, room: &RoomName, progress: JobProgress) {
-        self.jobs().open.entry(room.clone()).or_default().insert(progress.id.clone(), progress);
+        let jobs = &mut *self.jobs();
+        let id = progress.id.clone();
+        let is_new = jobs.open.entry(room.clone()).or_default().insert(id.clone(), progress).is_none();
+        if is_new {
+            // An import can put back a job that has ended.
+            jobs.ended.retain(|ended| ended.progress.id != id);
+        }
     }
 
     /// Records the end of an open job. It keeps the counts that were shown last.

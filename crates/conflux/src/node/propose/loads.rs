@@ -44,6 +44,13 @@ impl<C: Container> Sleep<C> {
         self.read_rooms(ReadFor::Calls, names, store, rooms, now);
     }
 
+    /// Starts to read the rooms of the next steps of jobs. The caller must have kept to the allowance of the pace.
+    pub(super) fn read_for_jobs(&mut self, names: &[RoomName], store: &Store<C>, scheduler: &mut Scheduler, now: Now) {
+        let begun = self.read_rooms(ReadFor::Leader, names, store, scheduler.rooms_mut(), now);
+        // The sweep goes next, as after timers.
+        scheduler.pace_mut().charge_reads(Cause::Timer, begun, now.instant);
+    }
+
     /// Starts to read the rooms that are to be loaded without a call, and then the next due timers.
     pub(super) fn read_uncalled(&mut self, store: &Store<C>, scheduler: &mut Scheduler, now: Now) {
         scheduler.pace_mut().set_resume_at(None);

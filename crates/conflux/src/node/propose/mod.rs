@@ -19,8 +19,8 @@
 //! 5. `received_calls` runs its method. `trials` discards that run if the method has reached a room that was not ready.
 //! 6. `leadership` proposes the batch to Raft.
 //!
-//! Between batches, `background` does the work that no call waits for, `upgrading` proposes new code, and `repairing` the
-//! holds and rooms of an operator. All of them run the
+//! Between batches, `background` does the work that no call waits for, `job_steps` advances the jobs, `upgrading` proposes new
+//! code, and `repairing` the holds and rooms of an operator. All of them run the
 //! container's code through the `meter`, and `billing` says who pays for it.
 //!
 //! The tests in `stories` show the batches that these steps produce.
@@ -32,6 +32,8 @@ mod forward;
 mod gathering;
 mod intake;
 pub(crate) mod job_board;
+mod job_plans;
+mod job_steps;
 mod leadership;
 mod loads;
 mod meter;

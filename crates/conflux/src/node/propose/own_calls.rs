@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conflux_core::{
-    CallNumber, Container, Found, Outcome, Payload, Request, Requester, RoomName, SessionKey, Stamps, UserCall,
+    CallNumber, Container, Found, Outcome, Payload, Request, Requester, RoomName, SessionId, SessionKey, Stamps,
+    UserCall,
 };
 
 use crate::node::propose::leadership::Leadership;
@@ -19,6 +20,16 @@ use crate::stop::Stop;
 
 /// Timers whose room or sponsor is in debt delay one batch of calls for at most this long, because all other rooms wait, too.
 const HURRY_MAX: Duration = Duration::from_millis(25);
+
+/// One run of a batch of the leader's own calls.
+pub(super) struct OwnRun {
+    id: SessionId,
+    session: SessionKey,
+    /// The number of the first call.
+    first: CallNumber,
+    /// The review of each call that has run, if the run was discarded. Otherwise it is empty.
+    pub(super) discarded: Vec<Reviewed>,
+}
 
 impl<C: Container> Term<C> {
     /// Advances the leader's own calls that wait for sleeping rooms. It starts to read the rooms that are missing. If a call
@@ -210,38 +221,16 @@ impl<C: Container> Term<C> {
         calls: Vec<OwnCall<C::Method>>,
         stamps: Stamps,
     ) -> Result<Vec<OwnCall<C::Method>>, Stop> {
-        let Some((id, session)) = leadership.own_session(stamps).await? else { return Ok(Vec::new()) };
-        let first = leadership.fork.next(session).expect("the session is open");
-        let requests = self.own_requests(session, first, &calls);
-        let rooms = Vec::from_iter(calls.iter().map(|call| call.room.clone()));
-        let origin = CallOrigin::Leader(&rooms);
-        let run = BatchRun {
-            requests,
-            origin,
-            loads: &[],
-            loaded: &BTreeSet::new(),
-            trial_state: None,
-            draw: &mut None,
-            stamps,
-        };
-        let (decided, discarded) = self.decide(leadership, run)?;
-        leadership.adapt_batch_size(calls.len(), decided.times.took);
-        self.submit(leadership, decided, calls.len()).await?;
-
+        let Some(run) = self.perform_own(leadership, &calls, stamps).await? else { return Ok(Vec::new()) };
+        let discarded = &run.discarded;
         let mut again = Vec::new();
         for (position, call) in calls.into_iter().enumerate() {
-            let number = CallNumber(first.0 + position as u64);
-            let user = self.intake.user_calls.remove(&(session, number));
+            let (found, user) = self.take_own_outcome(leadership, &run, position, &call);
             let reviewed = discarded.get(position);
             // Such a call is for whichever timer the earlier calls have left, so it has no meaning in another batch.
             if matches!(call.job, OwnCallJob::FollowingTimer) && !discarded.is_empty() {
                 self.planner.rest_followers(&call.room);
                 continue;
-            }
-            let found = leadership.fork.find(&id, number);
-            if let Found::Decided(Outcome::Committed { action, .. }) = &found {
-                let node = &leadership.proposer.node;
-                leadership.proposer.unheard.record(&node.me().name, call.room.as_ref(), &**action, node.now());
             }
             // A refused timer of a mutation must not hold up the room's other timers.
             if let Some(Reviewed { objection: Some(Objection::Fails(failure)), .. }) = reviewed
@@ -282,6 +271,56 @@ impl<C: Container> Term<C> {
         Ok(again)
     }
 
+    /// Runs the leader's own calls once, and proposes their batch if the run stands. Returns `None` if the leader has no session.
+    /// The caller must [take the outcome](Self::take_own_outcome) of each call.
+    pub(super) async fn perform_own(
+        &mut self,
+        leadership: &mut Leadership<'_, C>,
+        calls: &[OwnCall<C::Method>],
+        stamps: Stamps,
+    ) -> Result<Option<OwnRun>, Stop> {
+        let Some((id, session)) = leadership.own_session(stamps).await? else { return Ok(None) };
+        let first = leadership.fork.next(session).expect("the session is open");
+        let requests = self.own_requests(session, first, calls);
+        // A step finds its work in the present state, so no earlier call of the batch can outdate it. Nor does it run a timer.
+        let room_of = |call: &OwnCall<C::Method>| match call.job {
+            OwnCallJob::Step => None,
+            _ => call.room.clone(),
+        };
+        let rooms = Vec::from_iter(calls.iter().map(room_of));
+        let origin = CallOrigin::Leader(&rooms);
+        let run = BatchRun {
+            requests,
+            origin,
+            loads: &[],
+            loaded: &BTreeSet::new(),
+            trial_state: None,
+            draw: &mut None,
+            stamps,
+        };
+        let (decided, discarded) = self.decide(leadership, run)?;
+        leadership.adapt_batch_size(calls.len(), decided.times.took);
+        self.submit(leadership, decided, calls.len()).await?;
+        Ok(Some(OwnRun { id, session, first, discarded }))
+    }
+
+    /// Returns the outcome of the call at a position of a run, and the details with its trial. Reports an error in its result.
+    pub(super) fn take_own_outcome(
+        &mut self,
+        leadership: &Leadership<'_, C>,
+        run: &OwnRun,
+        position: usize,
+        call: &OwnCall<C::Method>,
+    ) -> (Found<C>, Option<UserCall>) {
+        let number = CallNumber(run.first.0 + position as u64);
+        let found = leadership.fork.find(&run.id, number);
+        if let Found::Decided(Outcome::Committed { action, .. }) = &found {
+            let node = &leadership.proposer.node;
+            leadership.proposer.unheard.record(&node.me().name, call.room.as_ref(), &**action, node.now());
+        }
+        (found, self.intake.user_calls.remove(&(run.session, number)))
+    }
+
     /// Numbers the leader's own calls from `first` on, and gives each the trial of its last run.
     fn own_requests(
         &mut self,
@@ -294,7 +333,9 @@ impl<C: Container> Term<C> {
             let trial = room.as_ref().and_then(|room| self.trials.unpark(room, method, None));
             let requester = match job {
                 OwnCallJob::Outcome(id) => Requester::Effect(id.clone()),
-                OwnCallJob::Timer(_) | OwnCallJob::FollowingTimer | OwnCallJob::Upkeep(_) => Requester::Operator,
+                OwnCallJob::Timer(_) | OwnCallJob::FollowingTimer | OwnCallJob::Upkeep(_) | OwnCallJob::Step => {
+                    Requester::Operator
+                }
             };
             if trial.is_some() || requester != Requester::Operator {
                 self.intake.user_calls.insert((session, number), UserCall { requester, trial, ..UserCall::default() });
@@ -333,7 +374,7 @@ impl<C: Container> Term<C> {
 
 /// Returns the reason to report if the state still asks for one of the leader's own calls after it was decided. Returns `None`
 /// if the call has not been decided.
-fn why_ineffective<C: Container>(found: Found<C>, reviewed: Option<&Reviewed>) -> Option<String> {
+pub(super) fn why_ineffective<C: Container>(found: Found<C>, reviewed: Option<&Reviewed>) -> Option<String> {
     match (found, reviewed.and_then(|reviewed| reviewed.objection.as_ref())) {
         (Found::Decided(Outcome::Failed { failure, .. }), _) => Some(format!("it failed: {failure}")),
         (Found::Decided(Outcome::Rejected { rejection, .. }), _) => Some(format!("it was rejected: {rejection}")),

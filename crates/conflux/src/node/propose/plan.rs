@@ -69,6 +69,8 @@ pub(super) enum OwnCallJob {
     Outcome(Arc<str>),
     /// Updates the present users, or removes the room.
     Upkeep(TimerCallKey),
+    /// Advances or ends a job that `each` has started.
+    Step,
 }
 
 /// A kind of call that is repeated until it changes the state, with its rate limit and backoff.
@@ -130,6 +132,8 @@ pub(super) struct Plan<M> {
     /// The users whom the state has recorded, and who are no longer present.
     pub(super) left: Vec<String>,
     pub(super) is_ended: bool,
+    /// Whether the room has open jobs. It then neither sleeps nor is removed.
+    pub(super) has_jobs: bool,
     /// When this leader first saw the room ask for something.
     created: Instant,
     pub(super) upkeep: Repeated,
@@ -156,6 +160,7 @@ impl<M: Payload + Clone> Plan<M> {
             arrived: Vec::new(),
             left: Vec::new(),
             is_ended: false,
+            has_jobs: false,
             created: Instant::now(),
             upkeep: Repeated::default(),
             is_listed: false,
@@ -168,7 +173,7 @@ impl<M: Payload + Clone> Plan<M> {
     /// Returns whether the state asks for nothing.
     pub(super) fn is_empty(&self) -> bool {
         let has_lists = !self.effects.is_empty() || self.presence.is_some() || self.list_problem.is_some();
-        matches!(self.wake, Ok(None)) && self.is_listed && !has_lists && !self.is_ended
+        matches!(self.wake, Ok(None)) && self.is_listed && !has_lists && !self.is_ended && !self.has_jobs
     }
 
     /// Returns the alarms with which the room may sleep, or `None` if it must stay awake.
@@ -179,7 +184,7 @@ impl<M: Payload + Clone> Plan<M> {
             self.presence.as_ref().is_some_and(|presence| !presence.users.is_empty() || !self.arrived.is_empty());
         let has_effects = !self.effects.is_empty() && !bugs::is(Bug::SleepWithOpenEffect);
         let is_busy = is_due || has_users || has_effects || self.effects.has_more || self.list_problem.is_some();
-        (self.is_listed && !is_busy && !self.is_ended).then(|| alarms(wake, self.presence.as_ref()))
+        (self.is_listed && !is_busy && !self.is_ended && !self.has_jobs).then(|| alarms(wake, self.presence.as_ref()))
     }
 
     /// Takes in the room's timer, which also shows whether the last timer call has had an effect.
@@ -244,7 +249,8 @@ impl<M: Payload + Clone> Plan<M> {
 
     pub(super) fn wants_removal(&self, now: Instant) -> bool {
         let has_effects = !self.effects.is_empty() || self.list_problem.is_some();
-        self.is_ended && self.awaits_viewers(now).is_none() && (!has_effects || bugs::is(Bug::RoomEndsWithEffects))
+        let has_work = self.has_jobs || (has_effects && !bugs::is(Bug::RoomEndsWithEffects));
+        self.is_ended && self.awaits_viewers(now).is_none() && !has_work
     }
 
     /// Identifies the removal or presence call that the state asks for. Such a call has no time, so only its users tell it

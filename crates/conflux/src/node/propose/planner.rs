@@ -17,6 +17,8 @@ use tokio::time::Instant;
 use crate::base::usage::Usage;
 use crate::node::effects::{EffectRunner, Finished};
 use crate::node::presence::Attendance;
+use crate::node::propose::job_board::JobBoard;
+use crate::node::propose::job_plans::JobPlans;
 use crate::node::propose::open_effects::{NewEffect, OpenEffects};
 use crate::node::propose::plan::{Now, Outlook, OwnCallJob, Plan, Repeated};
 use crate::node::propose::timer_budget::{Try, key};
@@ -73,6 +75,7 @@ pub(super) struct Planner<M> {
     effects: Arc<EffectRunner>,
     attendance: Arc<Attendance>,
     plans: BTreeMap<Room, Plan<M>>,
+    pub(super) jobs: JobPlans<M>,
     /// The rooms that were not asked on this fork yet. Their plans are not used.
     unplanned: BTreeSet<Room>,
     /// Where the background work continues, so that frequent new forks starve no room.
@@ -108,13 +111,19 @@ impl<M> Drop for Planner<M> {
 }
 
 impl<M: Payload + Clone> Planner<M> {
-    pub(super) fn new(effects: Arc<EffectRunner>, attendance: Arc<Attendance>, generation: u64) -> Planner<M> {
+    pub(super) fn new(
+        effects: Arc<EffectRunner>,
+        attendance: Arc<Attendance>,
+        board: JobBoard,
+        generation: u64,
+    ) -> Planner<M> {
         effects.reset(generation);
         attendance.reset(true);
         Planner {
             effects,
             attendance,
             plans: BTreeMap::new(),
+            jobs: JobPlans::new(board),
             unplanned: BTreeSet::new(),
             asked_last: None,
             changed: BTreeSet::new(),
@@ -147,6 +156,7 @@ impl<M: Payload + Clone> Planner<M> {
             self.set_outlook(&room, Outlook::default());
             self.unplanned.insert(room);
         }
+        self.unplanned.extend(self.jobs.restart().into_iter().map(Some));
         for plan in self.plans.values_mut() {
             plan.list_at = None;
             plan.effects.restart();
@@ -161,6 +171,7 @@ impl<M: Payload + Clone> Planner<M> {
     /// Clears the backoffs and rate limits, because an upgrade may have fixed a failing call.
     pub(super) fn forget_backoffs(&mut self, now: Instant) {
         self.slow_hooks = SlowHooks::default();
+        self.jobs.forget_backoffs(now);
         for plan in self.plans.values_mut() {
             plan.timer = Repeated::default();
             plan.upkeep = Repeated::default();
@@ -184,7 +195,7 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     pub(super) fn is_wake_failing(&self) -> bool {
-        self.failing_wakes > 0
+        self.failing_wakes > 0 || self.jobs.has_stalled()
     }
 
     pub(super) fn is_presence_failing(&self) -> bool {
@@ -196,7 +207,7 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     pub(super) fn problem(&self) -> Option<String> {
-        let room = self.with_problem.first()?;
+        let Some(room) = self.with_problem.first() else { return self.jobs.problem() };
         let problem = self.plans.get(room)?.outlook.problem.as_ref()?;
         Some(match (room, self.with_problem.len() - 1) {
             (None, _) => problem.clone(),
@@ -296,8 +307,13 @@ impl<M: Payload + Clone> Planner<M> {
             let list_at = self.plans.get(&room).and_then(|plan| plan.list_at).filter(|at| *at > now.instant);
             let is_held = room.as_ref().is_some_and(|room| store.holds().contains(room));
             if has_left_state || is_held {
+                match &room {
+                    Some(room) if is_held => self.jobs.pause(room, now),
+                    Some(room) => self.jobs.update(room, Vec::new(), batches, now),
+                    None => {}
+                }
                 // An empty agenda closes the room's effects, and removes its plan.
-                self.update(&room, Agenda::default(), Some(Duration::ZERO), batches, now);
+                self.update(&room, Agenda::default(), false, Some(Duration::ZERO), batches, now);
             } else if let Some(at) = list_at {
                 self.deferred.insert((at, room.clone()));
                 timer_only.push(room);
@@ -310,7 +326,7 @@ impl<M: Payload + Clone> Planner<M> {
         for (rooms, extent) in [(whole, AgendaExtent::Whole), (timer_only, AgendaExtent::TimerOnly)] {
             let agendas = self.agendas(store, &rooms, extent, usage, now);
             let mut rooms = rooms.into_iter();
-            for ((agenda, times), room) in agendas.into_iter().zip(&mut rooms) {
+            for ((mut agenda, times), room) in agendas.into_iter().zip(&mut rooms) {
                 // The parts of a backlog are slow by their size, which the container cannot help.
                 if !agenda.listing.has_more {
                     longest = std::array::from_fn(|hook| longest[hook].max(times[hook]));
@@ -321,7 +337,12 @@ impl<M: Payload + Clone> Planner<M> {
                 }
                 let [_wake, lists @ ..] = times;
                 let listed_in = (extent == AgendaExtent::Whole).then(|| lists.iter().sum());
-                self.update(&room, agenda, listed_in, batches, now);
+                let jobs = std::mem::take(&mut agenda.jobs);
+                let has_jobs = !jobs.is_empty();
+                if let Some(room) = &room {
+                    self.jobs.update(room, jobs, batches, now);
+                }
+                self.update(&room, agenda, has_jobs, listed_in, batches, now);
             }
             // The container stopped after a slow room. The others must not delay calls, unless they are called.
             for room in rooms {
@@ -364,19 +385,28 @@ impl<M: Payload + Clone> Planner<M> {
         agendas.into_iter().zip(times).collect()
     }
 
-    /// Takes in a room's agenda. `listed_in` is the time that its lists took, or `None` if it has only the timer.
-    fn update(&mut self, room: &Room, mut agenda: Agenda<M>, listed_in: Option<Duration>, batches: u64, now: Now) {
+    /// Takes in a room's agenda, without its jobs. `listed_in` is the time that its lists took, or `None` if it has only the timer.
+    fn update(
+        &mut self,
+        room: &Room,
+        mut agenda: Agenda<M>,
+        has_jobs: bool,
+        listed_in: Option<Duration>,
+        batches: u64,
+        now: Now,
+    ) {
         // A container without rooms cannot end.
         if room.is_none() {
             agenda.is_ended = Ok(false);
         }
-        if !self.plans.contains_key(room) && agenda.is_empty() {
+        if !self.plans.contains_key(room) && agenda.is_empty() && !has_jobs {
             return;
         }
         let new_plan = || Plan::new(OpenEffects::new(self.effects.clone(), room.clone()));
         let plan = self.plans.entry(room.clone()).or_insert_with(new_plan);
         let Agenda { wake, effects, listing, presence, is_ended, .. } = agenda;
         plan.set_wake(wake, now);
+        plan.has_jobs = has_jobs;
         plan.is_listed = false;
         if let Some(took) = listed_in {
             let failure = presence.as_ref().err().or(is_ended.as_ref().err()).or(listing.failed_timer.as_ref());
@@ -474,7 +504,8 @@ impl<M: Payload + Clone> Planner<M> {
         let wall_clock_timer = self.by_wall_clock.first().map(|(at_ms, _)| at_ms.saturating_sub(now.stamps.time_ms));
         let listing = self.deferred.first().map(|(at, _)| until(*at));
         let backlog = self.unfinished.front().map(|_| until(self.continue_at));
-        let call = call.into_iter().chain(wall_clock_timer.map(Duration::from_millis)).min();
+        let step = self.jobs.until_due(now);
+        let call = [call, wall_clock_timer.map(Duration::from_millis), step].into_iter().flatten().min();
         let call = call.map(|call| call.max(self.yields_until.map_or(Duration::ZERO, until)));
         [call, listing, backlog].into_iter().flatten().min()
     }
@@ -634,7 +665,7 @@ impl<M: Payload + Clone> Planner<M> {
                 plan.timer.waking.spend(now);
                 plan.timer.tried = Some((key, tried));
             }
-            OwnCallJob::FollowingTimer => {}
+            OwnCallJob::FollowingTimer | OwnCallJob::Step => {}
             OwnCallJob::Upkeep(key) => {
                 plan.upkeep.waking.spend(now);
                 plan.upkeep.tried = Some((key, tried));

@@ -214,19 +214,21 @@ impl<'a, C: Container> Serving<'a, C> {
 
             self.gather_until = Instant::now() + self.time_to_gather();
             self.voided = selected.voided;
+            let received = selected.requests.len();
             let has_ended_early = self.term.propose(&mut self.leadership, selected).await?;
             if has_ended_early || has_left_calls {
                 self.are_remote_first = !self.are_remote_first;
             }
             self.term.intake.end_batch();
+            self.term.run_jobs(&mut self.leadership, received).await?;
         }
         Ok(Lull::Blocked)
     }
 
-    /// Proposes what is due without a call of any node: the leader's own calls, sleeps and loads, expiry, or a comparison.
+    /// Proposes what is due without a call of any node: the leader's own calls, sleeps and loads, expiry, jobs, or a comparison.
     pub(super) async fn propose_own_work(&mut self) -> Result<(), Stop> {
         self.term.propose(&mut self.leadership, Selected::of(Vec::new())).await?;
-        Ok(())
+        self.term.run_jobs(&mut self.leadership, 0).await
     }
 
     /// Returns how long an idle leader may sleep if no event arrives.

@@ -49,7 +49,7 @@ pub(super) fn flush_pause(backlog: f64, rooms: usize) -> Duration {
 #[derive(Clone, Copy)]
 pub(super) enum ReadFor {
     Calls,
-    /// Timers, visits and the sweep.
+    /// Timers, jobs, visits and the sweep.
     Leader,
 }
 

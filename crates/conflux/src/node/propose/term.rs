@@ -7,6 +7,7 @@ use std::time::Duration;
 use conflux_core::room_access::changed_rooms;
 use conflux_core::sleep::{Ran, Transition, TrialState, Tried, json_length};
 use conflux_core::{Batch, Container, Record, Request, RoomName, Stamps, Store, Verdict};
+use tokio::time::Instant;
 
 use crate::node::propose::Proposer;
 use crate::node::propose::intake::{Intake, Selected, WAITING_MAX, call_of, encoded_length, payer_of, room_of};
@@ -29,6 +30,10 @@ pub(super) struct Term<C: Container> {
     /// Whether a call has reached another room, or was measured. Until then, calls are not copied for a second run.
     pub(super) has_reached: bool,
     pub(super) changers: Changers,
+    /// Until when the steps of jobs compete with received calls.
+    pub(super) busy_until: Option<Instant>,
+    /// Set while steps run that compete with no call. They cause no debt, unless they waste their time.
+    pub(super) is_spare_time: bool,
 
     // The remaining fields belong to the present fork.
     pub(super) intake: Intake<C>,
@@ -61,16 +66,23 @@ pub(super) struct BatchRun<'a, C: Container> {
 
 impl<C: Container> Term<C> {
     pub(super) fn new(number: u64, proposer: &Proposer) -> Self {
-        let Proposer { node, effects, attendance, .. } = proposer;
+        let Proposer { node, effects, attendance, jobs, .. } = proposer;
         let settings = &node.options.settings;
         Term {
             number,
             scheduler: Scheduler::new(settings.rooms_max(), settings.room_bytes_max()),
-            planner: Planner::new(effects.clone(), attendance.clone(), node.published.news_now().generation),
+            planner: Planner::new(
+                effects.clone(),
+                attendance.clone(),
+                jobs.clone(),
+                node.published.news_now().generation,
+            ),
             sleep: Sleep::new(settings),
             measuring: Measuring::default(),
             has_reached: false,
             changers: Changers::default(),
+            busy_until: None,
+            is_spare_time: false,
             intake: Intake::default(),
             trials: Trials::default(),
             call_timer: CallTimer::default(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_core::laps::{self, Lap};
-use conflux_core::mutation::{OUTCOME, RESCHEDULE, TIMER};
+use conflux_core::mutation::{FINISH, OUTCOME, RESCHEDULE, STEP, TIMER};
 use conflux_core::{Batch, Container, Payload, Record, Request, RoomName, UserCall, Verdict, panics};
 use tokio::time::Instant;
 
@@ -259,8 +259,8 @@ impl CallTimer {
             let Some(call) = noted.find(|call| call.key == (*session, *number)) else { continue };
             let is_waste = match verdict {
                 Verdict::Rejected(_) | Verdict::Failed(_) => true,
-                // This action takes the place of such a verdict for a timer or an outcome.
-                Verdict::Action(action) if matches!(call.method.as_deref(), Some(TIMER | OUTCOME)) => {
+                // This action takes the place of such a verdict for a timer, an outcome or a job.
+                Verdict::Action(action) if matches!(call.method.as_deref(), Some(TIMER | OUTCOME | STEP | FINISH)) => {
                     action.call_name().as_deref() == Some(RESCHEDULE)
                 }
                 _ => false,

@@ -1,4 +1,4 @@
-//! Reports the errors that have ended a timer or an effect of a mutation. Such a call has no caller who would hear of them.
+//! Reports the errors that have ended a timer, an effect or a job of a mutation. Such a call has no caller who would hear of them.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
