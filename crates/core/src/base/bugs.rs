@@ -291,8 +291,6 @@ pub enum Bug {
     ImportSkipsUnique,
     /// A lookup runs while an import holds rooms of its table's kind.
     LookupPassesImport,
-    /// A job advances its cursor although the step's mutation is not in the same action.
-    CursorInAnotherAction,
     /// A job skips as many matching rooms as it has visited, instead of continuing after the last one.
     CursorIsACount,
     /// A job repeats a step whose mutation has rejected.
@@ -447,7 +445,6 @@ impl Bug {
         Bug::UniqueTrialKeepsOldValues,
         Bug::ImportSkipsUnique,
         Bug::LookupPassesImport,
-        Bug::CursorInAnotherAction,
         Bug::CursorIsACount,
         Bug::RejectionBlocksJob,
         Bug::FailureBlocksJob,

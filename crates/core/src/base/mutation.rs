@@ -47,7 +47,7 @@ pub const REPEAT: &str = "(repeat)";
 pub const EACH: &str = "(each)";
 
 /// The call `(step)(id, number)` runs a job's mutation in its next room. The number only tells the steps apart, so that the leader
-/// can repeat each with its own random numbers. With `{rejection}` or `{failure}` as a third argument, it records that instead.
+/// can repeat each with its own random numbers. With `"rejection"` or `{failure}` as a third argument, it records that instead.
 pub const STEP: &str = "(step)";
 
 /// The call `(finish)(id, 0)` removes a job that has reached all rooms, and runs its `done`. With `{failure}` as a third argument,

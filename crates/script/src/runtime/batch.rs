@@ -6,6 +6,7 @@
 
 mod change;
 mod guard;
+mod jobs;
 mod mutations;
 mod parts;
 mod unique;
@@ -27,6 +28,7 @@ use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
 use crate::runtime::exports::{Hook, Script, ScriptKind, failure, function, message, placed, thrown, world};
 use crate::runtime::host::{HeapParts, PartPosition, Randomness};
+use crate::runtime::jobs::is_job_call;
 use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::rooms::{key, named, read_room};
 use crate::runtime::schedule;
@@ -69,6 +71,8 @@ pub(crate) struct BatchRunner<'js, 'a> {
     repeat: Option<schedule::Repeat>,
     /// The changes that the running call's mutations have made so far, in the rooms in which a further one may follow.
     changes: Vec<RoomChange<'js>>,
+    /// Set while the running call is the step of a job: its starting room, and the schedule in which the job has advanced.
+    advanced: Option<(RoomName, Tree)>,
     seal_text: Function<'js>,
     /// The state after the calls and actions so far. While a reducer or `migrate` runs in a room, it is that room's.
     pub(crate) state: Tree,
@@ -116,6 +120,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             reports_rooms,
             repeat: None,
             changes: Vec::new(),
+            advanced: None,
             drafts: parts.drafts,
             is_limited,
             may_refuse: is_limited,
@@ -208,6 +213,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         self.reaching.begin(Reacher::Call { nth, is_reported: self.reports_rooms, is_mutation }, &self.state, room);
         let position = PartPosition { nth, part: 0 };
         let mut decided = match is_scheduled {
+            true if is_job_call(&call.method) => self.run_job_call(call, position, place, length_max)?,
             true => self.run_scheduled(call, position, place, length_max)?,
             false => self.run_method(call, called, position, place, length_max)?,
         };
@@ -219,6 +225,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
         // The changes share parts with the state, which could then not be changed in place.
         self.changes.clear();
+        self.advanced = None;
         self.reaching.end(&self.ctx, self.drafts)?;
         Ok(decided)
     }

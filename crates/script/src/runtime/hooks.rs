@@ -16,7 +16,7 @@ use crate::runtime::shared_heap::SharedHeap;
 use crate::tree::Tree;
 
 impl SharedHeap {
-    /// Returns the agenda of one room's state. Unless `is_whole` is set, it has only the timer.
+    /// Returns the agenda of one room's state. Unless `is_whole` is set, it has only the timer and the jobs.
     pub(crate) fn agenda(
         &self,
         state: &Tree,
@@ -25,8 +25,9 @@ impl SharedHeap {
         since: Option<&Option<Bookmark>>,
     ) -> Agenda<Method> {
         let wake = laps::run(Lap::Wake, || self.next_wake(state, room));
+        let jobs = self.script.jobs(state, room);
         if !is_whole {
-            return Agenda { wake, ..Agenda::default() };
+            return Agenda { wake, jobs, ..Agenda::default() };
         }
         let kind = self.script.kind(room);
         let mut effects = laps::run(Lap::Effects, || self.effects(state, room, since));
@@ -36,7 +37,12 @@ impl SharedHeap {
         if !matches!(ended, Ok(Some(()))) {
             effects.listing.failed_timer = self.stranded(kind, state).or_else(|| self.script.failed_timer(state));
         }
-        Agenda { wake, presence, is_ended: ended.map(|ended| ended.is_some()), ..effects }
+        // An ended room still finishes its jobs.
+        if effects.listing.failed_timer.is_none() {
+            let failed_job = jobs.iter().find_map(|job| job.progress.failure.clone());
+            effects.listing.failed_timer = failed_job.map(|message| Failure { message, at: None });
+        }
+        Agenda { wake, presence, jobs, is_ended: ended.map(|ended| ended.is_some()), ..effects }
     }
 
     /// Returns how often the limit of time or memory has stopped a hook.

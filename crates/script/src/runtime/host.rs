@@ -16,6 +16,7 @@ use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
 use crate::runtime::console::Console;
 use crate::runtime::exports::message;
+use crate::runtime::jobs;
 use crate::runtime::lookups::Lookups;
 use crate::runtime::reach::Reaching;
 use crate::source::Sources;
@@ -175,6 +176,11 @@ pub(crate) fn object<'js>(
     Lookups { reaching: reaching.clone(), watch: watch.clone(), drafts: drafts.clone() }.add_to(&host)?;
     let known = drafts.clone();
     host.set("isOfState", barrier::function(ctx, move |value: Value<'js>| known.is_of_state(&value))?)?;
+    let rooms = reaching.clone();
+    let job_problem = move |table: String, conditions: String, mutation: String| {
+        jobs::check_start(rooms.script(), &table, &conditions, &mutation).err().map(|misfit| misfit.to_string())
+    };
+    host.set("jobProblem", barrier::function(ctx, job_problem)?)?;
     let begun = randomness.clone();
     host.set("begin", barrier::function(ctx, move |turn: u8| begun.begin(Turn::of(turn), 0))?)?;
     let running = randomness.clone();

@@ -7,6 +7,7 @@ pub(crate) mod exports;
 pub(crate) mod heap;
 pub(crate) mod hooks;
 pub(crate) mod host;
+mod jobs;
 pub(crate) mod load;
 mod lookups;
 pub(crate) mod reach;

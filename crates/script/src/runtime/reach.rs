@@ -200,6 +200,11 @@ impl Reaching {
         Ok(value)
     }
 
+    /// Adds a room to the running call without reading it.
+    pub(crate) fn add_room(&self, ctx: &Ctx<'_>, room: &str) -> rquickjs::Result<()> {
+        self.reach(ctx, room, None, |_, _, _| ())
+    }
+
     /// Queues a method or a mutation. `arguments` is a JSON array.
     pub(crate) fn also(&self, ctx: &Ctx<'_>, room: &str, name: &str, arguments: &str) -> rquickjs::Result<()> {
         self.reach(ctx, room, Some(name), |_, run, room| {

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::mutation::{FINISH, STEP};
 use conflux_core::tables::Entries;
 use conflux_core::{Decision, Failure, Payload, Reject, RoomName, RoomScope, Wake, plain_json};
 use serde_json::{Value, json};
@@ -11,17 +12,29 @@ use crate::base::call::{Action, Method};
 use crate::base::mutation::{ATTEMPT, OUTCOME, REPEAT, RESCHEDULE, TIMER};
 use crate::base::rules::MESSAGE_MAX;
 use crate::runtime::exports::Script;
+use crate::runtime::jobs::{JobCall, StepRefusal, is_job_call};
 use crate::tree::{self, Tree};
 
-/// One of the leader's own calls for a timer or an effect.
+/// One of the leader's own calls for a timer, an effect or the end of a job.
 pub(super) struct ScheduledCall {
     /// The mutation to run, if there is one.
     pub(super) mutation: Option<Method>,
-    /// The JSON of the request that removes the timer, or that closes or advances the effect, in the same action.
+    /// The JSON of the request that removes the timer or the job, or that closes or advances the effect, in the same action.
     pub(super) request: String,
     /// Whether the call runs whichever timer follows those that the batch has run.
     pub(super) is_follower: bool,
     pub(super) repeat: Option<Repeat>,
+}
+
+impl ScheduledCall {
+    /// Adds the `mark` of repeated work to the request, if there is one.
+    fn new(mutation: Option<Method>, mut request: Value, is_follower: bool, mark: Option<&Tree>) -> ScheduledCall {
+        let repeat = mark.and_then(Repeat::of);
+        if let Some(repeat) = &repeat {
+            request["repeat"] = repeat.mark.clone();
+        }
+        ScheduledCall { mutation, request: request.to_string(), is_follower, repeat }
+    }
 }
 
 /// The mark of a call that repeats work from before an import.
@@ -32,7 +45,7 @@ pub(super) struct Repeat {
 }
 
 impl Repeat {
-    fn of(mark: &Tree) -> Option<Repeat> {
+    pub(super) fn of(mark: &Tree) -> Option<Repeat> {
         let mark = mark.to_value();
         let scope = plain_json::from_value(mark.get("scope")?.clone()).ok()?;
         Some(Repeat { mark, scope })
@@ -87,6 +100,11 @@ impl Script {
             return repeated.name().into();
         }
         let own = self.state_of(state, call.room());
+        if call.name() == STEP
+            && let Some(job) = JobCall::of(call).and_then(|step| self.job(own, &step.id))
+        {
+            return job.mutation.into();
+        }
         let scheduled = if is_scheduled(call) { self.scheduled_call(own, call, |_| true) } else { None };
         scheduled.and_then(|scheduled| scheduled.mutation).as_ref().unwrap_or(call).name().into()
     }
@@ -109,6 +127,11 @@ impl Script {
         let method = |name: &Tree, arguments: &Tree| {
             Some(Method::of_text(name.as_str()?, &text(arguments), call.room().cloned()))
         };
+        if call.name() == FINISH {
+            let job = self.job(own, id).filter(|job| job.is_finishing() && is_due(job.finish_time()))?;
+            let mutation = job.done().and_then(|(done, arguments)| method(done, &arguments));
+            return Some(ScheduledCall::new(mutation, ending(call, id.into()), is_follower, job.repeat()));
+        }
         if call.name() == ATTEMPT {
             let effect = self.scheduled(own, "effects")?.field(id)?;
             let (Tree::Number(last), Tree::Number(attempt)) = (effect.field("attempt")?, arguments.item(1)?) else {
@@ -142,11 +165,7 @@ impl Script {
             effect.field("done").and_then(|done| method(done, &arguments))
         };
         let entry = self.scheduled(own, if call.name() == TIMER { "timers" } else { "effects" })?.field(id)?;
-        let repeat = entry.field("repeat").and_then(Repeat::of);
-        if let Some(repeat) = &repeat {
-            request["repeat"] = repeat.mark.clone();
-        }
-        Some(ScheduledCall { mutation, request: request.to_string(), is_follower, repeat })
+        Some(ScheduledCall::new(mutation, request, is_follower, entry.field("repeat")))
     }
 }
 
@@ -154,28 +173,40 @@ fn text(value: &Tree) -> String {
     String::from_utf8_lossy(&value.to_json()).into_owned()
 }
 
-/// Returns the request that removes the timer or the effect of a scheduled call.
+/// Returns the request that removes the timer, the effect or the job of a scheduled call.
 fn ending(call: &Method, id: Value) -> Value {
-    let field = if call.name() == TIMER { "fired" } else { "closed" };
+    let field = match call.name() {
+        TIMER => "fired",
+        FINISH => "finished",
+        _ => "closed",
+    };
     Value::Object([(field.to_owned(), id)].into_iter().collect())
 }
 
-/// Returns whether a call is one that the leader makes for a timer or an effect of a mutation.
+/// Returns whether a call is one that the leader makes for a timer, an effect or a job of a mutation.
 pub(super) fn is_scheduled(call: &Method) -> bool {
     // With audit, even a user's call of an unknown method reaches the leader.
-    [TIMER, ATTEMPT, OUTCOME, RESCHEDULE].contains(&call.name()) && call.requester().caller().is_none()
+    let is_reserved = [TIMER, ATTEMPT, OUTCOME, RESCHEDULE].contains(&call.name()) || is_job_call(call);
+    is_reserved && call.requester().caller().is_none()
 }
 
 /// Returns the call that takes the place of a scheduled call without an effect, so that this holds up no others.
 ///
 /// A rejection removes the timer, or closes the effect. A failure postpones the timer. An effect whose mutation fails stays open,
-/// and the leader reports it as stuck.
+/// and the leader reports it as stuck. A job counts a rejection, and sets the room of a failure aside. Its `done` is treated like a
+/// timer's mutation.
 pub(super) fn replacement(call: &Method, decision: &Decision<Action, Reject>) -> Option<Method> {
     let id = || plain_json::from_str::<Vec<Value>>(call.arguments()).ok()?.into_iter().next();
     match (call.name(), decision) {
         (_, Decision::Action(_) | Decision::Nothing) => None,
         _ if !is_scheduled(call) => None,
-        (TIMER | OUTCOME, Decision::Rejected(rejection)) if !bugs::is(Bug::RejectedTimerStays) => {
+        (STEP, Decision::Rejected(_)) if !bugs::is(Bug::RejectionBlocksJob) => {
+            JobCall::refused(call, StepRefusal::Rejection)
+        }
+        (STEP | FINISH, Decision::Failed(failure)) if !bugs::is(Bug::FailureBlocksJob) => {
+            JobCall::refused(call, StepRefusal::of_failure(&failure.to_string()))
+        }
+        (TIMER | OUTCOME | FINISH, Decision::Rejected(rejection)) if !bugs::is(Bug::RejectedTimerStays) => {
             let mut request = ending(call, id()?);
             request["rejection"] = String::from_iter(rejection.to_string().chars().take(MESSAGE_MAX)).into();
             Some(Method::new(RESCHEDULE, vec![request]).with_room(call.room()))

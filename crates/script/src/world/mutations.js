@@ -38,6 +38,14 @@ const planning = {
     requests[requests.length] = scheduling.effectRequest(selectedKind, { id, elapsed }, name, args, options);
     return id;
   },
+  each(table, conditions, mutation, args = [], options = {}) {
+    const call = { id: uuid(), schedule: scheduleBefore, requests };
+    const request = scheduling.jobRequest(selectedKind, call, { table, conditions, mutation, args, options });
+    const problem = host.jobProblem(table, stringify(request.job.where), mutation);
+    if (typeof problem === 'string') throw new TypeError('each: ' + problem);
+    requests[requests.length] = request;
+    return request.id;
+  },
 };
 values(planning).forEach(freeze);
 
@@ -45,8 +53,14 @@ values(planning).forEach(freeze);
 function mutationContext(state, before) {
   scheduleBefore = before;
   const { time, elapsed, origin, index, caller, claims, room } = methodContext;
-  const { schedule, cancel, pending, run } = planning;
-  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also, find, count, schedule, cancel, pending, run };
+  const { schedule, cancel, pending, run, each } = planning;
+  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also, find, count, schedule, cancel, pending, run, each };
+}
+
+// Makes the request of an operator's job, and returns the JSON of its id.
+function startJob(before, [table, conditions, mutation, args]) {
+  scheduleBefore = before;
+  return stringify(planning.each(table, conditions, mutation, args));
 }
 
 const updateSchedule = (draft) => scheduling.applyRequests(draft, requests, time);

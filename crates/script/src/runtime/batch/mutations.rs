@@ -51,7 +51,7 @@ fn failed(message: String) -> Failure {
 }
 
 impl<'js, 'a> BatchRunner<'js, 'a> {
-    /// Runs the mutation of a timer or an effect, if it has one, and updates the schedule in the same action.
+    /// Runs the mutation of a timer, an effect or the end of a job, if it has one, and updates the schedule in the same action.
     pub(super) fn run_scheduled(
         &mut self,
         call: &'a Call<Method>,
@@ -115,6 +115,14 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
     }
 
+    /// Returns the schedule to which the running call's requests in a room apply. `own` is the room's state before the call.
+    fn schedule_before<'s>(&'s self, room: Option<&RoomName>, own: &'s Tree) -> Option<&'s Tree> {
+        match &self.advanced {
+            Some((starting_room, schedule)) if Some(starting_room) == room => Some(schedule),
+            _ => own.schedule(),
+        }
+    }
+
     fn change_in(&self, room: Option<&RoomName>) -> Option<&RoomChange<'js>> {
         self.changes.iter().find(|change| change.room.as_ref() == room)
     }
@@ -166,11 +174,12 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
         let room = run.called.room();
         let state = self.current_state(room);
+        let schedule = self.schedule_before(room, &own).cloned();
         let earlier = self.take_change(room);
         let queued = self.reaching.queued();
         let mutate = |runner: &mut Self| {
             runner.begin_requests(earlier.as_ref(), run.request)?;
-            runner.mutate_draft(run, &state, own.schedule())
+            runner.mutate_draft(run, &state, schedule.as_ref())
         };
         let Undone { result: mut mutated, has_new_constant } = mutate(self)?;
         // If the mutation has changed that constant before it stored it, the second run throws.
@@ -279,7 +288,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
 
     /// Empties the list into which `schedule`, `cancel` and `run` put their requests. It then gets those of an `earlier` change,
     /// and `next`.
-    fn begin_requests(&self, earlier: Option<&RoomChange<'js>>, next: Option<&str>) -> rquickjs::Result<()> {
+    pub(super) fn begin_requests(&self, earlier: Option<&RoomChange<'js>>, next: Option<&str>) -> rquickjs::Result<()> {
         let requests: Array<'js> = self.world.get("requests")?;
         if !requests.is_empty() {
             requests.as_object().set("length", 0)?;
@@ -290,7 +299,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         next.map_or(Ok(()), |next| requests.set(requests.len(), self.ctx.json_parse(next)?))
     }
 
-    /// Returns the schedule after the requests of a mutation. It is `None` if no timer and no effect is left.
+    /// Returns the schedule after the requests of a mutation. It is `None` if no timer, effect or job is left.
     fn next_schedule(&self, before: Option<&Tree>) -> rquickjs::Result<Result<Option<Tree>, ValueRefusal>> {
         if self.world.get::<_, Array<'js>>("requests")?.is_empty() {
             return Ok(Ok(before.cloned()));
@@ -310,7 +319,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
 
     /// Returns the action that turns a room's state `own` into what the mutation `called` has left, or `None` if there is nothing
     /// to do.
-    fn action_of(
+    pub(super) fn action_of(
         &self,
         called: &Method,
         action_name: &str,
@@ -328,7 +337,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         {
             return self.refuse(name, error.message_name(), ());
         }
-        let schedule = match self.next_schedule(own.schedule())? {
+        let schedule = match self.next_schedule(self.schedule_before(called.room(), own))? {
             Ok(schedule) => schedule,
             Err(ValueRefusal::TooLarge) => return self.refuse(name, "grown", (number(Growth::Call.max(0)),)),
             Err(_) => return self.refuse(name, "deepArguments", ()),
@@ -438,7 +447,7 @@ fn leads_to(own: &Tree, patch: &str, edit: &Edit) -> bool {
     patched.apply_patch(patch).is_ok() && patched.without_schedule().has_same_json(&state)
 }
 
-fn decided(action: Result<Option<Action>, Failure>) -> (ScriptDecision, usize) {
+pub(super) fn decided(action: Result<Option<Action>, Failure>) -> (ScriptDecision, usize) {
     match action {
         Ok(Some(action)) => {
             let length = action.json().len();
