@@ -15,4 +15,5 @@ mod seeds;
 mod signals;
 mod sleep;
 mod tables;
+mod teams;
 mod users;
