@@ -29,6 +29,7 @@ use crate::draft::types::Drafts;
 use crate::runtime::exports::{Hook, Script, ScriptKind, failure, function, message, placed, thrown, world};
 use crate::runtime::host::{HeapParts, PartPosition, Randomness};
 use crate::runtime::jobs::is_job_call;
+use crate::runtime::lookups::may_have_bounds;
 use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::rooms::{key, named, read_room};
 use crate::runtime::schedule;
@@ -445,12 +446,10 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
 
     /// Keeps lookups from taking the objects in `values`, which were parsed from `text`, for bounds.
     fn note_bounds(&self, text: &str, values: &[Value<'js>]) -> rquickjs::Result<()> {
-        if self.script.tables.is_empty() || !values.iter().any(Value::is_object) {
+        if self.script.tables.is_empty() || !values.iter().any(Value::is_object) || !may_have_bounds(text) {
             return Ok(());
         }
-        // A key may also be written with escapes.
-        let may_have_bounds = ["\"gt", "\"lt", "\\u"].into_iter().any(|start| text.contains(start));
-        if may_have_bounds { function(&self.ctx, "noteBounds")?.call((values.to_vec(),)) } else { Ok(()) }
+        function(&self.ctx, "noteBounds")?.call((values.to_vec(),))
     }
 
     fn read_action(&self, text: &str) -> rquickjs::Result<Value<'js>> {

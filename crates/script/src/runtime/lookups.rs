@@ -73,6 +73,11 @@ fn json_of(rows: Vec<FoundRow>) -> Result<String, SearchError> {
     Ok(json)
 }
 
+/// Returns whether a JSON text may have an object such as `{"gte": 1}`. Its keys may also be written with escapes.
+pub(super) fn may_have_bounds(json: &str) -> bool {
+    ["\"gt", "\"lt", "\\u"].into_iter().any(|start| json.contains(start))
+}
+
 /// The parts of a heap that its lookups need.
 #[derive(Clone)]
 pub(super) struct Lookups {
@@ -82,8 +87,8 @@ pub(super) struct Lookups {
 }
 
 impl Lookups {
-    /// Adds `find` and `count` to the `host` object. Both return `{ json }`, or `{ problem, endsCall }`, because an exception from Rust
-    /// has only a short message.
+    /// Adds `find` and `count` to the `host` object. Both return `{ json, mayHaveBounds }` or `{ problem, endsCall }`, because an
+    /// exception from Rust has only a short message.
     pub(super) fn add_to<'js>(&self, host: &Object<'js>) -> rquickjs::Result<()> {
         let searches: [(&str, Search); 2] = [("find", find), ("count", count)];
         for (name, search) in searches {
@@ -116,7 +121,10 @@ impl Lookups {
         self.drafts.check_limits(ctx)?;
         let answer = Object::new(ctx.clone())?;
         match found {
-            Ok(found) => answer.set("json", found.json)?,
+            Ok(found) => {
+                answer.set("mayHaveBounds", may_have_bounds(&found.json))?;
+                answer.set("json", found.json)?;
+            }
             Err(error) => {
                 answer.set("problem", error.to_string())?;
                 answer.set("endsCall", error.ends_call())?;

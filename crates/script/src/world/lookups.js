@@ -51,14 +51,14 @@ function conditionsText(name, table, conditions) {
 function lookUp(name, table, conditions, options) {
   const ofConditions = conditionsText(name, table, conditions);
   const ofOptions = options === undefined ? 'null' : definedText(name, options, 'options');
-  const { json, problem, endsCall } = host[name](table, ofConditions, ofOptions);
+  const { json, mayHaveBounds, problem, endsCall } = host[name](table, ofConditions, ofOptions);
   if (json === undefined) {
     const error = new TypeError(name + ': ' + problem);
     if (endsCall) refuseCall(error);
     throw error;
   }
   const found = parse(json);
-  if (matches(/"[gl]te?":/, json)) noteBounds(found);
+  if (mayHaveBounds) noteBounds(found);
   return found;
 }
 
