@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::bugs::{Bug, plant};
+use conflux_core::bugs::Bug;
 use conflux_core::runtime::Submission;
 use conflux_core::{
     Batch, Call, CallNumber, Caller, ChosenId, Container, Decision, Digest, Fork, Incarnation, Outcome, Payload,
@@ -12,7 +12,7 @@ use conflux_core::{
 use conflux_script::{Action, Method, Options, ScriptContainer, ScriptState};
 use serde_json::{Value, json};
 
-use crate::common::{action, apply, batch, decide, failure, origin, patient, rejection};
+use crate::common::{action, apply, assert_catches, batch, decide, failure, origin, patient, rejection};
 
 /// A time at which a timer is due in every batch.
 const PAST_MS: u64 = 1_000_000_000_000;
@@ -56,15 +56,6 @@ fn fire(app: &ScriptContainer, state: &mut ScriptState) -> Option<u64> {
     let time = wake.time_ms();
     app.decide_batch(state, &batch(0), vec![Call { method: wake.method, origin: origin() }]);
     time
-}
-
-/// Asserts that a promise holds, and that it no longer does with a bug.
-fn assert_catches(bug: Bug, holds: impl Fn() -> bool) {
-    assert!(holds(), "it fails without {bug:?}");
-    plant(Some(bug));
-    let is_missed = holds();
-    plant(None);
-    assert!(!is_missed, "{bug:?} is not noticed");
 }
 
 /// Performs calls on the initial state.

@@ -1,7 +1,10 @@
 //! Shared test helpers that run batches without a cluster.
 
+pub(crate) mod in_rooms;
+
 use std::time::Duration;
 
+use conflux_core::bugs::{Bug, plant};
 use conflux_core::{
     BatchContext, Call, CallNumber, Container, Decision, Failure, Incarnation, Index, Origin, Reduction, Reject,
     SessionId, Stamps,
@@ -89,6 +92,15 @@ pub(crate) fn rejection(decision: ScriptDecision) -> Reject {
         Decision::Rejected(rejection) => rejection,
         other => panic!("no rejection: {other:?}"),
     }
+}
+
+/// Asserts that a promise holds, and that it no longer does with a bug.
+pub(crate) fn assert_catches(bug: Bug, holds: impl Fn() -> bool) {
+    assert!(holds(), "it fails without {bug:?}");
+    plant(Some(bug));
+    let is_missed = holds();
+    plant(None);
+    assert!(!is_missed, "{bug:?} is not noticed");
 }
 
 /// Applies actions as a follower does.
