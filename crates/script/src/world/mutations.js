@@ -83,5 +83,5 @@ function checkResult(name, result, draft, hasChanged, hasListed, hasCaller) {
   return problem === undefined ? undefined : failed(name + ' ' + problem);
 }
 
-// The JSON of the result of a scheduled call whose last request is the leader's, or an empty text.
-const problemOf = (schedule) => stringify(scheduling.problemOf(schedule, requests[requests.length - 1])) ?? '';
+// The JSON of the result of a scheduled call whose only request is the leader's, or an empty text.
+const problemOf = (schedule) => stringify(scheduling.problemOf(schedule, requests[0])) ?? '';

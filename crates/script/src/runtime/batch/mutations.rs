@@ -72,7 +72,13 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         if is_follower && self.has_ended(&own)? {
             return Ok((Decision::Nothing, 0));
         }
-        let Some(called) = mutation else { return self.reschedule(&call.method, &request, length_max) };
+        let Some(called) = mutation else {
+            self.begin_requests(None, Some(&request))?;
+            let schedule = self.drafts.lend_value(&self.ctx, own.schedule().cloned().unwrap_or_default())?;
+            let result = function(&self.ctx, "problemOf")?.call((schedule,))?;
+            let unchanged = Mutated { edit: Edit::Properties(Vec::new()), result };
+            return Ok(decided(self.action_of(&call.method, call.method.name(), &own, &unchanged, length_max)?));
+        };
         let method = self.kind.methods.iter().position(|name| name == called.name());
         let Some(method) = method.filter(|method| self.kind.is_mutation[*method]) else {
             return Ok((Decision::Failed(failed(message(&self.ctx, "noMutation", (called.name(),))?)), 0));
@@ -80,28 +86,6 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         self.fill_context(call, room, place)?;
         let request = (!bugs::is(Bug::TimerOutlivesItsCall)).then_some(&*request);
         self.run_mutation(&MutationRun { called: &called, method, position, keeps_result: false, request, length_max })
-    }
-
-    /// Makes one request to the schedule in the room of `called`, after the call's mutations there. Returns the decision for that room.
-    pub(super) fn reschedule(
-        &mut self,
-        called: &Method,
-        request: &str,
-        length_max: usize,
-    ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let own = self.script.state_of(&self.state, called.room()).clone();
-        let earlier = self.take_change(called.room());
-        self.begin_requests(earlier.as_ref(), Some(request))?;
-        let schedule = self.drafts.lend_value(&self.ctx, own.schedule().cloned().unwrap_or_default())?;
-        let result = function(&self.ctx, "problemOf")?.call((schedule,))?;
-        let (name, edit) = match earlier {
-            Some(earlier) => (earlier.name, earlier.mutated.edit),
-            None => (called.name().to_owned(), Edit::Properties(Vec::new())),
-        };
-        let mutated = Mutated { edit, result };
-        let action = self.action_of(called, &name, &own, &mutated, length_max)?;
-        self.keep_change(called.room(), &name, mutated)?;
-        Ok(decided(action))
     }
 
     /// Returns a room's state as the running call's mutations have left it so far. Its schedule may be missing.
@@ -197,7 +181,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         };
         let name = first_name.as_deref().unwrap_or(run.called.name());
         let action = self.action_of(run.called, name, &own, &mutated, run.length_max)?;
-        if run.position.part > 0 || self.reaching.queued() > 0 {
+        if self.reaching.queued() > 0 {
             self.keep_change(room, name, mutated)?;
         }
         Ok(decided(action.map_err(|failure| placed(failure, &self.kind.places[run.method]))))
