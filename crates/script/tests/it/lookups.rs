@@ -232,3 +232,15 @@ fn awake_rooms_list_only_the_changed_ones() {
     assert_eq!(names(earlier.changed_since(Some(&*later))), json!(["new", "r7"]));
     assert_eq!(later.changed_since(None).len(), 101);
 }
+
+#[test]
+fn the_example_of_the_reference_runs() {
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/lookups.md")).unwrap();
+    let (_, from_example) = page.split_once("```js").unwrap();
+    let mut app = App::new(from_example.split_once("```").unwrap().0);
+    action(app.call("user/anna", "rename", &json!(["Tea"])));
+    assert_eq!(rejection(app.call("user/ben", "rename", &json!(["tea"]))).message, "That handle is taken.");
+    action(app.call("user/anna", "offer", &json!(["lamp", 30])));
+    assert_eq!(rejection(app.call("user/ben", "offer", &json!(["lamp", 20]))).message, "Offer more than 30.");
+}
