@@ -21,7 +21,6 @@ use rquickjs::function::{Args, IntoArgs};
 use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
 use self::change::RoomChange;
-use self::parts::Parts;
 use crate::base::call::{Action, Method};
 use crate::base::rules::{Growth, text_bytes_max};
 use crate::draft::ValueRefusal;
@@ -219,9 +218,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             false => self.run_method(call, called, position, place, length_max)?,
         };
         if self.reaching.queued() > 0 {
-            let mut parts = Parts::default();
-            parts.add(room, decided);
-            self.run_queued(call, &mut parts, nth, place, length_max)?;
+            let parts = self.run_queued(call, decided, nth, place, length_max)?;
             decided = self.join(called, parts, length_max)?;
         }
         // The changes share parts with the state, which could then not be changed in place.
@@ -229,65 +226,6 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         self.advanced = None;
         self.reaching.end(&self.ctx, self.drafts)?;
         Ok(decided)
-    }
-
-    /// Runs the functions that `also` has queued, and adds their decisions to `parts`, until one of them refuses the call.
-    fn run_queued(
-        &mut self,
-        call: &'a Call<Method>,
-        parts: &mut Parts,
-        nth: usize,
-        place: Index,
-        length_max: usize,
-    ) -> rquickjs::Result<()> {
-        let mut position = PartPosition { nth, part: 0 };
-        while parts.refusal.is_none()
-            && let Some(method) = self.reaching.next_call()
-        {
-            position.part += 1;
-            let room = method.room();
-            if self.repeat.as_ref().zip(room).is_some_and(|(repeat, room)| !repeat.scope.contains(room)) {
-                continue;
-            }
-            self.select(self.script.kind(room))?;
-            let decided = match self.run_method(call, &method, position, place, length_max)? {
-                (Decision::Failed(failure), length) => {
-                    (Decision::Failed(named(room.map(|room| &**room), failure)), length)
-                }
-                decided => decided,
-            };
-            parts.add(room, decided);
-        }
-        Ok(())
-    }
-
-    /// Returns the decision of a whole call, whose own function is `called`, and the length of its text.
-    fn join(&self, called: &Method, parts: Parts, length_max: usize) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let Parts { mut actions, refusal } = parts;
-        if let Some(refusal) = refusal {
-            return Ok(refusal);
-        }
-        if actions.is_empty() {
-            return Ok((Decision::Nothing, 0));
-        }
-        let room = called.room().expect("only a call in a room can queue a function");
-        match actions.iter().position(|part| part.room() == Some(room)) {
-            Some(own) => actions[..=own].rotate_right(1),
-            // Its caller must get a result, and not the actions of the other rooms.
-            None if self.script.kind(Some(room)).has_mutation(called.name()) => {
-                actions.insert(0, Action::of_idle_mutation(called));
-            }
-            None => {}
-        }
-        let written: usize = actions.iter().map(|part| part.json().len()).sum();
-        let length = || actions.iter().map(|part| part.json().encode_utf16().count()).sum::<usize>();
-        if written > length_max && length() > length_max {
-            let subject = format!("the parts of {}", called.name());
-            return Ok((Decision::Failed(self.failure(&subject, "longActions", (length(), length_max))?), 0));
-        }
-        let is_own_only = actions.len() == 1 && actions[0].room() == Some(room);
-        let action = if is_own_only { actions.remove(0) } else { Action::of_parts(room, actions) };
-        Ok((Decision::Action(action), written))
     }
 
     /// Runs one of the methods of a call, in the selected kind.
