@@ -8,6 +8,7 @@
 mod bounds;
 mod cell;
 mod change_log;
+mod claim;
 mod condition;
 mod conversion;
 mod copy;
@@ -38,10 +39,12 @@ mod sqlite;
 #[cfg(not(feature = "tables"))]
 #[path = "sqlite_missing.rs"]
 mod sqlite;
+mod value_reader;
 
 pub use conflux_core::tables::*;
 
 pub(crate) use bounds::ScanPosition;
+pub(crate) use claim::{Claim, Duplicate, ValueDigest, value_text};
 pub(crate) use conversion::{common_tables, keeps_state, kept_tables, needs_preparation};
 pub(crate) use copy::{Pass, Selected, TableChanges};
 pub(crate) use followed::FollowedPages;
@@ -63,6 +66,7 @@ pub use scratch::{Scratch, check};
 pub use scratch_reader::ScratchReader;
 pub(crate) use shared::{FollowedPage, WriterProgress};
 pub use shared::{Reading, SqlLane, Tables};
-pub(crate) use source::{RowSource, UntriedRooms};
+pub(crate) use source::{RowSource, UntriedRooms, conversion_stamp};
 #[cfg(feature = "tables")]
 pub use sqlite::fuzz_search;
+pub(crate) use value_reader::ValueReader;

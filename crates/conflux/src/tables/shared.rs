@@ -1,5 +1,6 @@
 //! The handle through which the parts of a node share its tables.
 
+mod duplicates;
 mod scanning;
 
 use std::any::Any;

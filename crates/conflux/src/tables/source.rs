@@ -129,20 +129,25 @@ pub(super) fn rooms_in<C: Container>(container: &C, state: &C::State) -> Vec<Roo
     container.rooms().map_or(vec![None], |rooms| rooms.names(state).into_iter().map(Some).collect())
 }
 
+/// Returns a text that changes when an upgrade may convert the rooms of a table.
+pub(crate) fn conversion_stamp<C: Container>(container: &C, table: &Table) -> String {
+    let Some(rooms) = container.rooms() else { return String::new() };
+    let kind = rooms.kinds().iter().find(|kind| Some(&*kind.name) == table.kind.as_deref());
+    // A room that does not exist has the initial state.
+    let room = RoomName::new(table.kind.as_deref().unwrap_or("any")).ok();
+    let initial = room.and_then(|room| rooms.save_room(&container.initial(), &room).ok()).unwrap_or_default();
+    // JavaScript converts only the kinds whose own version has risen. `Kinds::after_with` may convert any.
+    let is_script = container.edition().is_some_and(|it| !conflux_core::edition::is_compiled_in(&it));
+    let version = (kind.is_none() || !is_script).then(|| container.version());
+    format!("{version:?} {:?} {}", kind.map(|it| it.version), Digest::of_bytes(&initial))
+}
+
 impl<C: Container> RowSource for AllRooms<C> {
     fn declarations(&self) -> Declarations {
         let container = &*self.container;
         let mut declarations = Declarations::of(&*self.container);
         for (table, stamp) in &mut declarations.tables {
-            let Some(rooms) = container.rooms() else { continue };
-            let kind = rooms.kinds().iter().find(|kind| Some(&*kind.name) == table.kind.as_deref());
-            // A room that does not exist has the initial state.
-            let room = RoomName::new(table.kind.as_deref().unwrap_or("any")).ok();
-            let initial = room.and_then(|room| rooms.save_room(&container.initial(), &room).ok()).unwrap_or_default();
-            // JavaScript converts only the kinds whose own version has risen. `Kinds::after_with` may convert any.
-            let is_script = container.edition().is_some_and(|it| !conflux_core::edition::is_compiled_in(&it));
-            let version = (kind.is_none() || !is_script).then(|| container.version());
-            *stamp = format!("{version:?} {:?} {}", kind.map(|it| it.version), Digest::of_bytes(&initial));
+            *stamp = conversion_stamp(container, table);
         }
         declarations
     }

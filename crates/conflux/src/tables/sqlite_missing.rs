@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use conflux_core::lookups::{FoundRow, IndexScan};
+use conflux_core::lookups::{FoundRow, IndexScan, UniqueRule};
 use conflux_core::tables::Replacement;
-use conflux_core::{Index, Table};
+use conflux_core::{Index, RoomScope, Table};
 use serde_json::{Map, Value};
 
+use crate::tables::claim::{Claim, Duplicate, ValueDigest};
 use crate::tables::declaration_error::DeclarationError;
 use crate::tables::moment::Capture;
 use crate::tables::reads::WrittenRows;
@@ -24,6 +25,15 @@ const MISSING: &str = "the container has tables or selects: enable the Cargo fea
 pub(super) enum Database {}
 
 pub(super) enum OverlayTable {}
+
+#[derive(Default)]
+pub(super) struct ValueDigester;
+
+impl ValueDigester {
+    pub(super) fn digest(&mut self, _: &UniqueRule, _: &[Value]) -> Result<ValueDigest, TableFault> {
+        Err(MISSING.to_owned().into())
+    }
+}
 
 /// Leaves the files of another build, which a purge then reports.
 pub(super) fn delete(_: &Path) {}
@@ -89,6 +99,8 @@ impl Database {
         fn compare_rooms(&ScannedState, ScanPosition) -> Result<ComparedRooms, TableFault>;
         fn start_again(&Schema, TableSet) -> Result<(), TableFault>;
         fn attach_overlay() -> Result<(), TableFault>;
+        fn taken_claim(&Schema, TableSet, Vec<Claim>, &RoomScope) -> Result<Option<(Claim, Duplicate)>, TableFault>;
+        fn first_duplicate(&Schema, TableSet) -> Result<Option<Duplicate>, TableFault>;
         fn has_purged(u64) -> bool;
         fn purge(&Schema, u64) -> Result<(), TableFault>;
     }

@@ -39,6 +39,11 @@ impl UniqueRule {
         rules
     }
 
+    /// Returns the names of the columns, in the order of a value's items.
+    pub fn column_names(&self) -> impl Iterator<Item = &str> {
+        names_of(&self.table, &self.unique)
+    }
+
     /// Returns the unique value of each row of [`narrowed`](Self::narrowed), with an item for each column. A value with a `null`
     /// never conflicts, and is left out.
     pub fn values<'a>(&'a self, room: &'a str, rows: &'a [Replacement]) -> impl Iterator<Item = Vec<Value>> + 'a {

@@ -36,6 +36,7 @@ mod search;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod unique;
 mod upkeep;
 mod values;
 
@@ -43,3 +44,4 @@ pub(super) use database::{Database, delete, missing_file};
 pub(super) use next_file::{delete_next, require_space};
 pub(super) use overlay_table::OverlayTable;
 pub use search::fuzz_search;
+pub(super) use unique::ValueDigester;
