@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use conflux_core::conversion::Conversion;
 use conflux_core::sleep::{STEP, Stream, entries};
-use conflux_core::{Container, Halt, RoomError, Store, on_copy};
+use conflux_core::{Container, Halt, RoomError, Store};
 
-use crate::fit::{self, Change, Finding, Judge, Report, Route, Rows};
+use crate::fit::{self, Finding, Judge, Report, Route, Rows};
 use crate::message::Source;
 use crate::raft::DiskImage;
 
@@ -20,7 +20,7 @@ pub(super) fn convert<C: Container>(
 ) -> Result<Report, Finding> {
     let earlier = held.store.container().clone();
     if (earlier.version(), earlier.code()) == (next.version(), next.code()) {
-        return Ok(if held.written_by.is_some() { judge_adopted(&held.store) } else { Report::default() });
+        return if held.written_by.is_some() { judge_adopted(&held.store, rows) } else { Ok(Report::default()) };
     }
     crate::tables::check(&**next).map_err(Finding::Invalid)?;
     let conversion = Conversion::between(&*earlier, next);
@@ -45,13 +45,16 @@ pub(super) fn convert<C: Container>(
 }
 
 /// Judges a state that the new code has loaded by itself, so that only the result is known.
-fn judge_adopted<C: Container>(store: &Store<C>) -> Report {
-    let state = &**store.state();
+fn judge_adopted<C: Container>(store: &Store<C>, rows: Option<Stream>) -> Result<Report, Finding> {
+    let all = store.all_rooms();
     let mut judge = Judge::without_earlier_code(Route::Changed, &**store.container(), store.stamps().elapsed);
-    on_copy::run(|| judge.add(&Change { state, converted: state, version: None }));
+    match rows {
+        Some(mut rows) => fit::examine_adopted(&mut judge, &all, chunks_of(&mut rows))?,
+        None => fit::examine_adopted(&mut judge, &all, fit::sleeping_rows(&all))?,
+    }
     let mut report = judge.finish();
     report.skipped.push("whether `migrate` has removed values, for the same reason".into());
-    report
+    Ok(report)
 }
 
 fn chunks_of(rows: &mut Stream) -> impl Iterator<Item = Result<Rows, RoomError>> {

@@ -12,6 +12,7 @@ use crate::fit::change::Change;
 use crate::fit::finding::Finding;
 use crate::fit::judge::Judge;
 use crate::fit::state_changes::StateChanges;
+use crate::fit::unique::UniqueValues;
 
 /// Some sleeping rooms, as they are stored.
 pub(crate) type Rows = Vec<(RoomName, RowChange)>;
@@ -31,7 +32,7 @@ pub(crate) fn sleeping_rows<C: Container>(all: &AllRooms<C>) -> impl Iterator<It
 /// tried after `time_max`. Blocks.
 ///
 /// # Errors
-/// Fails if a sleeping room makes the conversion impossible.
+/// Fails if a sleeping room makes the conversion impossible, or if the rooms that were tried have a new duplicate.
 pub(crate) fn examine<C: Container>(
     judge: &mut Judge<'_, C>,
     (all, converted): (&AllRooms<C>, &C::State),
@@ -44,6 +45,8 @@ pub(crate) fn examine<C: Container>(
     let awake = Change { state: &*all.state, converted, version: None };
     on_copy::run(|| judge.add(&awake));
     examined.changes.add(conversion, &awake);
+    let mut values = UniqueValues::of_upgrade(conversion, all);
+    on_copy::run(|| values.follow_awake(conversion, awake.state, converted))?;
     for rows in rows {
         let rows = match rows {
             Ok(rows) => rows,
@@ -52,7 +55,7 @@ pub(crate) fn examine<C: Container>(
                 break;
             }
         };
-        examine_rows(conversion, all, &rows, |change| {
+        examine_rows(conversion, all, &rows, &mut values, |change| {
             judge.add(change);
             examined.changes.add(conversion, change);
         })?;
@@ -61,10 +64,46 @@ pub(crate) fn examine<C: Container>(
             break;
         }
     }
+    values.verdict()?;
     Ok(examined)
 }
 
-/// Converts some of the sleeping rooms of `all`, and gives the results to `see`. Blocks.
+/// Like [`examine`], for rooms that the new code has loaded by itself, so that only the result is known. Of the sleeping rooms in
+/// `rows`, it reads only the unique values. Blocks.
+///
+/// # Errors
+/// Fails if the rooms have a duplicate.
+pub(crate) fn examine_adopted<C: Container>(
+    judge: &mut Judge<'_, C>,
+    all: &AllRooms<C>,
+    rows: impl Iterator<Item = Result<Rows, RoomError>>,
+) -> Result<(), Finding> {
+    let conversion = judge.conversion;
+    let state = &*all.state;
+    let mut values = UniqueValues::without_earlier_code(conversion.next);
+    on_copy::run(|| {
+        judge.add(&Change { state, converted: state, version: None });
+        if !values.has_rules() {
+            return Ok(());
+        }
+        values.follow_awake(conversion, state, state)?;
+        for rows in rows {
+            let rows = match rows {
+                Ok(rows) => rows,
+                Err(error) => {
+                    judge.note(Finding::UnreadableRooms(error.to_string()));
+                    break;
+                }
+            };
+            for part in all.parts(&rows)? {
+                values.add_sleeping(conversion, None, &part.state)?;
+            }
+        }
+        values.verdict()
+    })
+}
+
+/// Converts some of the sleeping rooms of `all`, and gives the results to `values` and `see`. Blocks.
 ///
 /// # Errors
 /// Fails if the new code cannot continue with one of them.
@@ -72,6 +111,7 @@ pub(crate) fn examine_rows<C: Container>(
     conversion: Conversion<'_, C>,
     all: &AllRooms<C>,
     rows: &Rows,
+    values: &mut UniqueValues,
     mut see: impl FnMut(&Change<'_, C>),
 ) -> Result<(), Finding> {
     let next = conversion.next;
@@ -82,16 +122,23 @@ pub(crate) fn examine_rows<C: Container>(
     let mut convert_rows = || {
         for (writer, saved) in all.by_writer(rows) {
             let mut state = state_of(writer.unwrap_or(conversion.before), &all.state, &saved)?;
+            let mut swept = None;
             if let Some(writer) = writer {
                 // An unfinished sweep continues with the new code, which may be meant to correct a failing `migrate`.
                 if !conversion.changes_rooms() {
-                    convert(Conversion::between(writer, next), &state, &saved)?;
+                    swept = Some(convert(Conversion::between(writer, next), &state, &saved)?);
                 }
-                let Ok(current) = Conversion::between(writer, conversion.before).apply(state, false) else { continue };
+                let Ok(current) = Conversion::between(writer, conversion.before).apply(state, false) else {
+                    if let Some(swept) = &swept {
+                        values.add_sleeping(conversion, None, swept)?;
+                    }
+                    continue;
+                };
                 state = current;
             }
             let converted = convert(conversion, &state, &saved)?;
             conversion.check_for_sleepers(&state, &converted)?;
+            values.add_sleeping(conversion, Some(&state), swept.as_ref().unwrap_or(&converted))?;
             see(&Change { state: &state, converted: &converted, version: None });
         }
         Ok(())

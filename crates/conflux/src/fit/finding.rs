@@ -6,6 +6,7 @@ use conflux_core::conversion::ConversionError;
 use conflux_core::{Failure, RoomName, overrun};
 
 use crate::fit::route::{Route, Topic, Verdict};
+use crate::tables::Duplicate;
 
 /// One way in which new code does not fit a state, or the pages that use it. Its text ends with the next step, if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,6 +86,8 @@ pub enum Finding {
         "the column {column} of the table {table} would be null in every row: check that the new state has a field of that name"
     )]
     EmptiedColumn { table: String, column: String },
+    #[error("the result would break a `unique`, because {duplicate}: {value}. Change or remove one of the two first")]
+    DuplicateValue { duplicate: Box<Duplicate>, value: String },
     #[error("the invariant would not hold: {0}")]
     BrokenInvariant(String),
     #[error("the timers, effects, present users or end of a state could not be determined: {0}")]
@@ -187,6 +190,7 @@ impl Finding {
             Finding::ChangedType { .. } => Topic::ChangedType,
             Finding::MissingFields { .. } => Topic::MissingField,
             Finding::EmptiedTable { .. } | Finding::EmptiedColumn { .. } => Topic::EmptiedTable,
+            Finding::DuplicateValue { .. } => Topic::DuplicateValue,
             Finding::BrokenInvariant(_) => Topic::BrokenInvariant,
             Finding::FailingAgenda(_) => Topic::FailingAgenda,
             Finding::LostEffects { .. } | Finding::LostTimers { .. } => Topic::LostWork,
@@ -212,6 +216,7 @@ impl Finding {
             self,
             Finding::OutOfTime(_)
                 | Finding::StuckSweep(_)
+                | Finding::DuplicateValue { .. }
                 | Finding::Unconvertible(ConversionError::UnfinishedSweep(_))
         ) || matches!(self.topic(), Topic::LostWork | Topic::LostMutation | Topic::Untried)
     }

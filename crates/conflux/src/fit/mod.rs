@@ -17,13 +17,16 @@ mod route;
 mod shapes;
 pub(crate) mod state_changes;
 mod tables;
+mod unique;
+mod value_ledger;
 pub(crate) mod views;
 mod work;
 
 pub(crate) use change::{Change, differences};
 pub(crate) use declarations::check_application;
-pub(crate) use examination::{Rows, examine, examine_rows, sleeping_rows};
+pub(crate) use examination::{Rows, examine, examine_adopted, examine_rows, sleeping_rows};
 pub(crate) use finding::Misfit;
 pub use finding::{Finding, Place};
 pub(crate) use judge::{Judge, Report};
 pub use route::{Route, Topic, Verdict};
+pub(crate) use unique::UniqueValues;

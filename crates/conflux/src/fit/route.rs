@@ -47,6 +47,7 @@ topics! {
     // topic            command  restart edit    changed  import
     Impossible         [Refuse,  Refuse, Refuse, Refuse,  Refuse]  "`migrate` fails, a room has no kind, or sleeping rooms cannot be converted.",
     LowerVersion       [Refuse,  Refuse, Refuse, Refuse,  Refuse]  "A `version` falls.",
+    DuplicateValue     [Refuse,  Refuse, Refuse, Refuse,  Refuse]  "Two rows would share a [unique value](#unique-values).",
     NoWayBack          [Refuse,  Refuse, Refuse, Ignore,  Ignore]  "The code has run before an upgrade that converted the state.",
     OtherApplication   [Refuse,  Refuse, Refuse, Print,   Ignore]  "The code has no function in common with the earlier code, or turns rooms on or off.",
     IgnoredVersion     [Confirm, Refuse, Print,  Confirm, Ignore]  "The code has a new `version`, but no `migrate`.",

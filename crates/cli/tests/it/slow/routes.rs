@@ -32,9 +32,10 @@ export const rooms = { shop }
 const ROOMS: [&str; 3] = ["shop/a", "shop/b", "shop/c"];
 
 /// The words by which each topic is recognized in a command's output.
-const WORDS: [(Topic, &[&str]); 17] = [
+const WORDS: [(Topic, &[&str]); 18] = [
     (Impossible, &["no such luck"]),
     (LowerVersion, &["has the shape of version", "deploy the newer code first"]),
+    (DuplicateValue, &["would break a `unique`"]),
     (SkippedMigration, &["runs only for a lower one", "only if it got version 0"]),
     (RepeatedMigration, &["converted twice"]),
     (LostValues, &["would remove values"]),
@@ -106,6 +107,12 @@ fn edits() -> Vec<Edit> {
         ),
         edit("a renamed field that its table misses", migrating(RENAME, &[]), &[EmptiedTable, Irreversible]),
         simple("a table with a wrong path", "'items.$nth'", "'goods.$nth'", &[EmptiedTable, RebuiltTable]),
+        simple(
+            "a unique column with duplicates",
+            "columns: {",
+            "unique: [{ columns: ['price'], message: 'That price is taken.' }], columns: {",
+            &[DuplicateValue],
+        ),
         edit("a wrong filter", migrating("state.items = state.items.slice(0, 1)", &[]), &[LostValues, Irreversible]),
         edit("a deleted field", migrating("delete state.owner.name", &[]), &[LostValues, Irreversible]),
         edit("a failing migration", migrating("throw new TypeError('no such luck')", &[]), &[Impossible]),

@@ -58,6 +58,7 @@ mod timing;
 mod transitions;
 mod trials;
 mod unheard;
+mod unique_trial;
 mod upgrading;
 
 use std::sync::Arc;

@@ -68,6 +68,7 @@ impl<C: Container> Term<C> {
 
     fn follow_put(&mut self, leadership: &Leadership<'_, C>, room: &RoomName, transition: &Transition) {
         self.planner.touch(Some(room.clone()));
+        self.sleep.scans.note_wake(room);
         // A read of the room, and its size, describe the state that was replaced.
         self.scheduler.rooms_mut().leave(room);
         if let Some(state) = transition.loaded() {

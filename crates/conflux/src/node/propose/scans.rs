@@ -11,9 +11,10 @@ use conflux_core::sleep::{Alarms, AllRooms, Part, Sweep, after, save_room};
 use conflux_core::{Agenda, Container, Digest, Failure, Index, RoomError, RoomName, Store, Table, agendas_since};
 use tokio::time::Instant;
 
-use crate::fit::{Judge, Misfit, Route, Rows, Topic, examine_rows};
+use crate::fit::{Judge, Misfit, Route, Rows, Topic, UniqueValues, examine_rows};
 use crate::node::mailbox::ReadyUpgrade;
 use crate::node::propose::plan::alarms;
+use crate::node::propose::unique_trial::UniqueTrial;
 
 /// Before an upgrade that converts rooms, all but this many sleep, because calls wait for those that are awake.
 pub(super) const AWAKE_AT_UPGRADE: usize = 256;
@@ -36,6 +37,15 @@ pub(super) struct TriedRooms {
     pub(super) covered: Covered,
     /// The new value of [`UpgradeScan::kept_tables`].
     pub(super) kept_tables: Vec<Table>,
+    /// The check that the step has borrowed from [`UpgradeScan::unique`].
+    pub(super) values: UniqueValues,
+}
+
+/// An upgrade that needs no further pass over the rooms.
+pub(super) struct AdmittedUpgrade {
+    pub(super) ready: ReadyUpgrade,
+    /// The unique values that its trial has collected.
+    pub(super) values: Option<UniqueValues>,
 }
 
 /// The rooms that a step has read in the order of their names.
@@ -91,6 +101,8 @@ pub(super) struct UpgradeScan<C: Container> {
     pub(super) taken: Vec<RoomName>,
     /// The tables in which the upgrade changes no row of the rooms that have been tried.
     pub(super) kept_tables: Vec<Table>,
+    /// `None` if the upgrade can add no duplicate.
+    pub(super) unique: Option<UniqueTrial>,
     pub(super) asked_at: Instant,
     pub(super) refusal: Option<Misfit>,
     pub(super) closing: Option<TrialClosing>,
@@ -125,7 +137,9 @@ impl<C: Container> Scans<C> {
         if !is_continued {
             *self = Scans::default();
         }
-        // The running step has ended with the fork, so its rooms must be tried again.
+        // The running step has ended with the fork. If it had the unique values, the whole trial must begin again.
+        self.trial.take_if(|trial| trial.unique.as_ref().is_some_and(UniqueTrial::is_lent));
+        // Otherwise only its rooms must be tried again.
         if let Some(trial) = &mut self.trial {
             trial.again.extend(std::mem::take(&mut trial.taken));
         }
@@ -143,6 +157,13 @@ impl<C: Container> Scans<C> {
     pub(super) fn note_sleep(&mut self, room: &RoomName) {
         if let Some(trial) = &mut self.trial {
             trial.again.insert(room.clone());
+        }
+    }
+
+    /// Records that a room has been loaded, or that an import has put it.
+    pub(super) fn note_wake(&mut self, room: &RoomName) {
+        if let Some(unique) = self.trial.as_mut().and_then(|trial| trial.unique.as_mut()) {
+            unique.note_wake(room);
         }
     }
 
@@ -205,17 +226,19 @@ const TOPICS_OF_ROOMS: &[Topic] = &[
     Topic::Irreversible,
 ];
 
-/// Checks that `next` can continue with some sleeping rooms of `store`, and that no finding in them stops the `route`.
+/// Checks that `next` can continue with some sleeping rooms of `store`, and that no finding in them stops the `route`. Adds their
+/// unique values to `values`.
 pub(super) fn try_rooms<C: Container>(
     store: &Store<C>,
     next: &C,
     rows: &Rows,
     route: Option<Route>,
+    values: &mut UniqueValues,
 ) -> Result<(), Misfit> {
     let conversion = store.conversion_to(next);
     let all = store.all_rooms();
-    let Some(route) = route else { return Ok(examine_rows(conversion, &all, rows, |_| {})?) };
+    let Some(route) = route else { return Ok(examine_rows(conversion, &all, rows, values, |_| {})?) };
     let mut judge = Judge::new(route, conversion, store.stamps().elapsed).only(TOPICS_OF_ROOMS).with_own_contracts();
-    examine_rows(conversion, &all, rows, |change| judge.add(change))?;
+    examine_rows(conversion, &all, rows, values, |change| judge.add(change))?;
     Misfit::check(route, judge.finish().findings)
 }

@@ -11,15 +11,16 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::base::process;
-use crate::fit::{Finding, Misfit};
+use crate::fit::{Finding, Misfit, UniqueValues};
 use crate::node::handle::Handle;
 use crate::node::mailbox::marks::Mark;
 use crate::node::mailbox::{ReadyUpgrade, UpgradeAnswer};
 use crate::node::propose::scans::{
-    AWAKE_AT_UPGRADE, Covered, ScanCursor, ScanStep, TrialClosing, TrialKey, TriedRooms, UpgradeScan, outdated,
-    try_rooms,
+    AWAKE_AT_UPGRADE, AdmittedUpgrade, Covered, ScanCursor, ScanStep, TrialClosing, TrialKey, TriedRooms, UpgradeScan,
+    outdated, try_rooms,
 };
 use crate::node::propose::sleep::{Sleep, is_disk_full};
+use crate::node::propose::unique_trial::UniqueTrial;
 use crate::node::scheduler::{Cause, Rooms, Unloaded};
 use crate::tables::{common_tables, kept_tables};
 
@@ -60,9 +61,9 @@ fn has_purged_early<C: Container>(store: &Store<C>) -> bool {
 /// The trial before an upgrade.
 impl<C: Container> Sleep<C> {
     /// Returns an upgrade that may be proposed now. Otherwise it answers the request, or keeps it for the trial's end.
-    pub(super) fn admit_upgrade(&mut self, ready: ReadyUpgrade, store: &Store<C>) -> Option<ReadyUpgrade> {
+    pub(super) fn admit_upgrade(&mut self, ready: ReadyUpgrade, store: &Store<C>) -> Option<AdmittedUpgrade> {
         match self.examine_upgrade(&ready, store) {
-            Admission::Now => return Some(ready),
+            Admission::Now => return Some(AdmittedUpgrade { ready, values: None }),
             Admission::AfterTrial { steps_left } => {
                 let trial = self.scans.trial.as_mut().expect("the upgrade waits for a trial");
                 trial.closing = Some(TrialClosing { ready, steps_left });
@@ -80,11 +81,11 @@ impl<C: Container> Sleep<C> {
         let asleep = store.sleeping().count();
         let room_count = store.room_count().unwrap_or(0);
         let must_sleep_first = self.limit(store).is_some() && room_count > AWAKE_AT_UPGRADE;
-        if asleep == 0 && !must_sleep_first {
-            return Admission::Now;
-        }
         // The fork refuses code that does not load, and says why.
         let Ok(next) = ready.upgrade.container(&**store.container()) else { return Admission::Now };
+        if asleep == 0 && !must_sleep_first && UniqueTrial::begin(store, &*next).is_none() {
+            return Admission::Now;
+        }
 
         let key = TrialKey { code: next.code(), since: ready.since, route: ready.route };
         if self.scans.trial.as_ref().is_none_or(|trial| trial.key != key)
@@ -123,7 +124,8 @@ impl<C: Container> Sleep<C> {
         } else {
             sweep.and_then(|sweep| sweep.earlier).filter(|(since, _)| *since <= store.index())
         };
-        if conversion.sorts_rooms() || (earlier.is_none() && !is_converting) {
+        let unique = UniqueTrial::begin(store, &*next);
+        if conversion.sorts_rooms() || (earlier.is_none() && !is_converting && unique.is_none()) {
             return Some(Admission::Now);
         }
 
@@ -137,6 +139,7 @@ impl<C: Container> Sleep<C> {
             cursor: ScanCursor::default(),
             again: BTreeSet::new(),
             taken: Vec::new(),
+            unique,
             asked_at: Instant::now(),
             refusal: None,
             closing: None,
@@ -158,7 +161,7 @@ impl<C: Container> Sleep<C> {
     }
 
     /// Returns the upgrade whose trial has passed, or else starts the trial's next step. No step must be running.
-    pub(super) fn continue_trial(&mut self, store: &Store<C>, rooms: &Rooms, now: Instant) -> Option<ReadyUpgrade> {
+    pub(super) fn continue_trial(&mut self, store: &Store<C>, rooms: &Rooms, now: Instant) -> Option<AdmittedUpgrade> {
         self.scans.trial.take_if(|trial| trial.asked_at.elapsed() > TRIAL_PATIENCE);
         if self.scans.trial.as_ref().is_none_or(|trial| trial.refusal.is_some()) {
             return None;
@@ -170,9 +173,17 @@ impl<C: Container> Sleep<C> {
 
         let has_tried_all = trial.cursor.is_over && trial.again.is_empty();
         if has_tried_all {
+            if trial.unique.as_mut().is_some_and(UniqueTrial::take_awake_step) {
+                self.step = Some(awake_step(trial, store));
+                return None;
+            }
             let ready = take_ready(trial, is_settled)?;
-            self.scans.trial = None;
-            return Some(ready);
+            let UpgradeScan { next, unique, .. } = self.scans.trial.take()?;
+            if !UniqueTrial::are_alike(unique.as_ref(), UniqueTrial::begin(store, &*next).as_ref()) {
+                // Dropping the request makes its requester ask again, which begins another trial.
+                return None;
+            }
+            return Some(AdmittedUpgrade { ready, values: unique.map(|mut unique| unique.lend()) });
         }
         if trial.cursor.is_over
             && let Some(closing) = &mut trial.closing
@@ -200,14 +211,24 @@ fn trial_step<C: Container>(trial: &mut UpgradeScan<C>, store: &Store<C>) -> Box
     let route = trial.key.route;
     let store = store.clone();
     let tables = trial.kept_tables.clone();
+    trial.taken.clear();
+    if trial.cursor.is_over {
+        trial.taken.extend(std::iter::from_fn(|| trial.again.pop_first()).take(STEP_ROOMS));
+    }
+    let mut values = lend_values(trial);
+    // The cursor may have read such a room already.
+    for room in &trial.taken {
+        values.withdraw_sleeping(room);
+    }
     let try_rows = move |rows: Vec<(RoomName, RowChange)>, covered| {
-        let tried = try_rooms(&store, &after.container, &rows, route);
-        ScanStep::Tried(
-            tried.map(|()| TriedRooms { covered, kept_tables: kept_tables(&before, &after, &rows, tables) }),
-        )
+        let tried = try_rooms(&store, &after.container, &rows, route, &mut values);
+        ScanStep::Tried(tried.map(|()| TriedRooms {
+            covered,
+            kept_tables: kept_tables(&before, &after, &rows, tables),
+            values,
+        }))
     };
     if !trial.cursor.is_over {
-        trial.taken.clear();
         let from = trial.cursor.from.clone();
         return spawn(move || {
             let rows = sleeping.rows_from(&from, STEP)?;
@@ -215,7 +236,6 @@ fn trial_step<C: Container>(trial: &mut UpgradeScan<C>, store: &Store<C>) -> Box
             Ok(try_rows(rows, covered))
         });
     }
-    trial.taken = std::iter::from_fn(|| trial.again.pop_first()).take(STEP_ROOMS).collect();
     let rooms = trial.taken.clone();
     spawn(move || {
         let mut rows = Vec::new();
@@ -227,6 +247,26 @@ fn trial_step<C: Container>(trial: &mut UpgradeScan<C>, store: &Store<C>) -> Box
         }
         Ok(try_rows(rows, Covered::default()))
     })
+}
+
+/// Starts a step that collects the unique values of the rooms that are awake.
+fn awake_step<C: Container>(trial: &mut UpgradeScan<C>, store: &Store<C>) -> BoxFuture<'static, ScanStep> {
+    let store = store.clone();
+    let next = trial.next.clone();
+    let kept_tables = trial.kept_tables.clone();
+    let mut values = lend_values(trial);
+    spawn(move || {
+        let conversion = store.conversion_to(&next);
+        let followed = Misfit::timed(|| {
+            let converted = store.converted(conversion, true)?;
+            Ok(values.follow_awake(conversion, &**store.state(), &*converted)?)
+        });
+        Ok(ScanStep::Tried(followed.map(|()| TriedRooms { covered: Covered::default(), kept_tables, values })))
+    })
+}
+
+fn lend_values<C: Container>(trial: &mut UpgradeScan<C>) -> UniqueValues {
+    trial.unique.as_mut().map(UniqueTrial::lend).unwrap_or_default()
 }
 
 /// The sweep after an upgrade, and the results of steps.
@@ -277,9 +317,12 @@ impl<C: Container> Sleep<C> {
                     rooms.want(room, Cause::Sweep);
                 }
             }
-            ScanStep::Tried(Ok(TriedRooms { covered, kept_tables })) => {
+            ScanStep::Tried(Ok(TriedRooms { covered, kept_tables, values })) => {
                 let Some(trial) = &mut self.scans.trial else { return };
                 trial.kept_tables = kept_tables;
+                if let Some(unique) = &mut trial.unique {
+                    unique.take_back(values);
+                }
                 if !trial.cursor.is_over {
                     trial.cursor.advance(covered);
                 }

@@ -230,6 +230,7 @@ impl<C: Container> Term<C> {
                 if let Some(Some(payer)) = called.get(room) {
                     self.scheduler.charge_load(*payer, row.bytes.len(), now.instant);
                 }
+                self.sleep.scans.note_wake(room);
                 self.scheduler.enter(room, called.contains_key(room), now.instant);
             }
             Transition::Put { .. } => unreachable!("only an import puts rooms"),

@@ -5,9 +5,11 @@ use conflux_core::conversion::Conversion;
 use futures_util::FutureExt;
 use tokio::time::Instant;
 
-use crate::fit::{Change, Judge, Misfit, Route, Topic};
+use crate::base::process;
+use crate::fit::{Change, Judge, Misfit, Route, Topic, UniqueValues};
 use crate::message::Source;
 use crate::node::mailbox::{ReadyUpgrade, UpgradeAnswer};
+use crate::node::propose::scans::AdmittedUpgrade;
 use crate::node::propose::serving::Serving;
 use crate::node::propose::term::Term;
 use crate::node::scheduler::Receipt;
@@ -19,7 +21,7 @@ const LAST_TOPICS: &[Topic] = &[Topic::Irreversible, Topic::BrokenInvariant];
 
 impl<C: Container> Serving<'_, C> {
     /// Advances the passes over the sleeping rooms. Returns an upgrade that needs no more of them.
-    pub(super) async fn next_upgrade(&mut self) -> Result<Option<ReadyUpgrade>, Stop> {
+    pub(super) async fn next_upgrade(&mut self) -> Result<Option<AdmittedUpgrade>, Stop> {
         let proposer = self.proposer;
         let store = self.leadership.store();
         let Term { sleep, scheduler, .. } = &mut *self.term;
@@ -48,7 +50,8 @@ impl<C: Container> Serving<'_, C> {
     }
 
     /// Builds and proposes the batch of an upgrade. Returns whether it has proposed one.
-    pub(super) async fn propose_upgrade(&mut self, ready: ReadyUpgrade) -> Result<bool, Stop> {
+    pub(super) async fn propose_upgrade(&mut self, admitted: AdmittedUpgrade) -> Result<bool, Stop> {
+        let AdmittedUpgrade { ready, mut values } = admitted;
         if !self.is_current(&ready) {
             // Dropping the sender of the answer makes the requester check the running edition again.
             return Ok(false);
@@ -60,9 +63,13 @@ impl<C: Container> Serving<'_, C> {
         self.leadership.attach(mark);
 
         let container = self.leadership.store().container().clone();
+        let all = self.leadership.store().all_rooms();
         let fork = &mut self.leadership.fork;
         let begun = Instant::now();
-        let accept = |conversion: Conversion<'_, C>, [state, converted]: [&C::State; 2]| {
+        let accept = |conversion: Conversion<'_, C>, [state, converted]: [&C::State; 2]| -> Result<(), Misfit> {
+            let check = values.get_or_insert_with(|| UniqueValues::of_upgrade(conversion, &all));
+            check.follow_awake(conversion, state, converted)?;
+            check.verdict()?;
             let Some(route @ Route::Restart) = route else { return Ok(()) };
             let mut judge = Judge::new(route, conversion, stamps.elapsed).only(LAST_TOPICS);
             judge.add(&Change { state, converted, version: None });
@@ -70,6 +77,11 @@ impl<C: Container> Serving<'_, C> {
         };
         let build = || Misfit::timed(|| fork.upgrade_if(counter, stamps, seed, upgrade, accept));
         let built = proposer.deciding.run(&container, build);
+        drop(all);
+        if let Some(values) = values.filter(UniqueValues::has_rules) {
+            // Freeing a million values would delay the calls.
+            drop(process::spawn(process::off_task(move || drop(values))));
+        }
         let batch = match built.pay(|_, _| Receipt::of_operator()) {
             Ok(batch) => batch,
             Err(misfit) => {
