@@ -16,15 +16,20 @@ use crate::api::json::JsonRepairs;
 use crate::api::node::Node;
 use crate::api::pending::{PendingChange, PendingReport};
 use crate::archive::import::{
-    ExportLines, ImportError, ImportOptions, ImportPlan, Importer, SoleRoom, TargetCluster, is_same_input, plan,
+    ExportLines, ImportError, ImportOptions, ImportPlan, Importer, SoleRoom, TargetCluster, check_claims,
+    is_same_input, plan,
 };
 use crate::base::process;
 use crate::message::PutRooms;
 use crate::node::leader_requests::MemberError;
 use crate::replica::pending::{PendingPart, PendingQuery};
+use crate::tables::Claim;
 
 /// A batch puts at most this many rooms, and takes no further one once it has the size of a piece. Other calls wait behind it.
 const BATCH_ROOMS: usize = 64;
+
+/// If the code has a `unique`, an import reads this many bytes of rooms, and checks their values, before it puts the first.
+const READ_AHEAD_BYTES: usize = 32 << 20;
 
 /// Names an import in a refusal. A leader of 0.1.14 would ignore its marks on the work that it repeats.
 const IMPORT: &str = "an import of rooms";
@@ -125,16 +130,18 @@ impl<C: Container> Node<C> {
         let mut count = 0;
         loop {
             let read =
-                process::off_task(move || next_batch(&mut importer, tested_on).map(|batch| (importer, batch))).await;
-            let batch;
-            (importer, batch) = read.map_err(refused)??;
-            let Batch { put, pieces } = batch;
-            if put.rooms.is_empty() {
-                return Ok(count);
+                process::off_task(move || read_ahead(&mut importer, tested_on).map(|read| (importer, read))).await;
+            let (batches, claims);
+            (importer, (batches, claims)) = read.map_err(refused)??;
+            check_claims(&self.core().node.tables, claims, &scope).await?;
+            for Batch { put, pieces, .. } in batches {
+                if put.rooms.is_empty() {
+                    return Ok(count);
+                }
+                self.gather(tested_on, pieces).await.map_err(refused)?;
+                paced(self.core().repairs.put(&put)).await.map_err(refused)?;
+                count += put.rooms.len() as u64;
             }
-            self.gather(tested_on, pieces).await.map_err(refused)?;
-            paced(self.core().repairs.put(&put)).await.map_err(refused)?;
-            count += put.rooms.len() as u64;
         }
     }
 
@@ -165,6 +172,26 @@ struct Batch {
     put: PutRooms,
     /// The pieces of the last room, if it is large.
     pieces: Vec<Piece>,
+    /// The size of the rooms' names and states.
+    bytes: usize,
+}
+
+/// Returns at least one batch, and the unique values that their rooms gain. An empty batch marks the end. Blocks.
+fn read_ahead<C: Container>(
+    importer: &mut Importer<C>,
+    tested_on: Digest,
+) -> Result<(Vec<Batch>, Vec<Claim>), ImportError> {
+    let mut batches = Vec::new();
+    let mut bytes = 0;
+    loop {
+        let batch = next_batch(importer, tested_on)?;
+        let is_last = batch.put.rooms.is_empty();
+        bytes += batch.bytes;
+        batches.push(batch);
+        if is_last || !importer.has_unique() || bytes >= READ_AHEAD_BYTES {
+            return Ok((batches, importer.take_claims()?));
+        }
+    }
 }
 
 /// Returns the next rooms that change, which are none at the end. Blocks.
@@ -194,7 +221,8 @@ fn next_batch<C: Container>(importer: &mut Importer<C>, tested_on: Digest) -> Re
         };
         put.rooms.push((step.room, state));
     }
-    Ok(Batch { put, pieces })
+    bytes += put.rooms.iter().map(|(room, _)| room.len()).sum::<usize>();
+    Ok(Batch { put, pieces, bytes })
 }
 
 impl<C: Container> JsonRepairs for Node<C> {
@@ -229,8 +257,11 @@ impl<C: Container> JsonRepairs for Node<C> {
     ) -> BoxFuture<'static, Result<ImportPlan, ImportError>> {
         let node = self.clone();
         async move {
+            let scope = options.source.scope.clone();
             let importer = node.importer(options, lines).await?;
-            process::off_task(move || plan(importer)).await.map_err(refused)?
+            let (planned, claims) = process::off_task(move || plan(importer)).await.map_err(refused)??;
+            check_claims(&node.core().node.tables, claims, &scope).await?;
+            Ok(planned)
         }
         .boxed()
     }

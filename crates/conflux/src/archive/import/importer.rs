@@ -12,13 +12,14 @@ use conflux_core::holds::Holds;
 use conflux_core::plain_json::JsonSize;
 use conflux_core::sleep::{AllRooms, has_mutations};
 use conflux_core::{
-    Agenda, Container, Digest, Payload, RoomAccess, RoomName, Stamps, agendas_since, on_copy, room_kind,
+    Agenda, Container, Digest, Failure, Payload, RoomAccess, RoomName, Stamps, agendas_since, on_copy, room_kind,
 };
 use serde::{Deserialize, Serialize};
 
 use super::lines::{ExportLines, ImportError, LineReader, RoomLine};
 use super::schedule::{self, MergeRules, Rule, WorkReport};
 use crate::archive::room_export::{ExportSource, version_of};
+use crate::fit::UniqueValues;
 
 /// The methods by which the kind of `authKind()` is recognized, under any name.
 const ACCOUNT_METHODS: [&str; 3] = ["apply", "expire", "write"];
@@ -89,6 +90,8 @@ pub(crate) struct Importer<C: Container> {
     remaining: BTreeSet<RoomName>,
     /// Whether the scope has rooms with accounts, which stay as they are.
     pub(super) skips_accounts: bool,
+    /// The unique values of the rooms that have had a line.
+    pub(super) values: UniqueValues,
 }
 
 fn access<C: Container>(container: &C) -> &dyn RoomAccess<C::State, C::Method, C::Action> {
@@ -108,7 +111,8 @@ impl<C: Container> Importer<C> {
     ) -> Result<Self, ImportError> {
         let remaining = target.all.names_in(&options.source.scope).map_err(|error| ImportError::Refused(error.0))?;
         let lines = LineReader::new(lines);
-        Ok(Importer { target, options, lines, seen: BTreeSet::new(), remaining, skips_accounts: false })
+        let values = UniqueValues::of_import(&*target.all.container);
+        Ok(Importer { target, options, lines, seen: BTreeSet::new(), remaining, skips_accounts: false, values })
     }
 
     fn container(&self) -> &C {
@@ -141,7 +145,11 @@ impl<C: Container> Importer<C> {
                 return Err(self.lines.error(format!("the room {room:?} has had a line already")));
             }
             let before = self.take_present(&room)?;
-            let step = attempt(|| self.step_of(line, before));
+            let step = attempt(|| {
+                let step = self.step_of(line, before)?;
+                self.add_values(&step).map_err(|failure| failure.to_string())?;
+                Ok(step)
+            });
             return step.map(Some).map_err(|problem| self.lines.error(format!("room {room:?}: {problem}")));
         }
         if self.lines.source() != Some(&self.options.source) {
@@ -157,6 +165,12 @@ impl<C: Container> Importer<C> {
             self.skips_accounts = true;
         }
         Ok(None)
+    }
+
+    fn add_values(&mut self, step: &RoomStep<C>) -> Result<(), Failure> {
+        let Some(after) = &step.after else { return Ok(()) };
+        let present = step.before.as_ref().map(|before| &before.state);
+        self.values.add_imported(&*self.target.all.container, present, &after.state, &step.room)
     }
 
     fn has_accounts(&self, room: &RoomName) -> bool {

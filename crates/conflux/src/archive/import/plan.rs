@@ -15,6 +15,7 @@ use super::lines::ImportError;
 use crate::archive::keep::format_time;
 use crate::fit::views::user_ids;
 use crate::fit::{Change, Judge, Route, Verdict};
+use crate::tables::Claim;
 
 /// The rooms whose changes are grouped and whose views are tried have at most this many bytes of JSON.
 const EXAMINED_BYTES_MAX: usize = 16 << 20;
@@ -79,8 +80,8 @@ pub fn is_same_input(tested_on: Digest, other: Digest) -> bool {
     tested_on.0 >> 64 == other.0 >> 64
 }
 
-/// Reads and checks the whole file. It changes nothing.
-pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan, ImportError> {
+/// Reads and checks the whole file, and changes nothing. The caller must still [check](super::check_claims) the claims.
+pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<(ImportPlan, Vec<Claim>), ImportError> {
     let mut plan = ImportPlan::default();
     let mut states = Digester::default();
     let mut examined = Vec::new();
@@ -133,6 +134,7 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
         }
     }
 
+    let claims = importer.take_claims()?;
     let report = judge.map(Judge::finish).unwrap_or_default();
     plan.not_checked.extend(report.skipped);
     for finding in report.findings {
@@ -183,7 +185,7 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
     }
     on_copy::run(|| try_views(&importer, &examined, &mut plan));
     plan.not_checked.push("`invariantOfAll`, and references between the scope and other rooms".into());
-    Ok(plan)
+    Ok((plan, claims))
 }
 
 /// Returns the code that has made the export, if the cluster ran it before its last upgrade.
