@@ -1,4 +1,4 @@
-//! Finds the declarations that the previous release cannot load. A cluster runs them only at this release's format level.
+//! Finds the declarations that the previous release cannot load, or would ignore. A cluster runs them only at this release's format level.
 
 use conflux_core::level::needs_format_level;
 use conflux_core::{ColumnType, Container, FORMAT_LEVEL};
@@ -18,8 +18,14 @@ impl NewDeclaration {
             if table.fields.iter().any(|(_, column_type)| *column_type == ColumnType::RoomId) {
                 return found(format!("the type `roomId` in the table {:?}", table.name));
             }
+            if !table.unique.is_empty() {
+                return found(format!("`unique` in the table {:?}", table.name));
+            }
         }
         let users = container.users();
+        if users.has_guard() {
+            return found("`beforeMutation`".into());
+        }
         for (_, name, select) in users.selects() {
             if select.switches.is_some() {
                 return found(format!("the list of parts in the select {name:?}"));

@@ -17,6 +17,7 @@ enum Shop {
     Plain,
     WithRoomId,
     WithParts,
+    WithUnique,
 }
 
 impl Container for Shop {
@@ -43,7 +44,8 @@ impl Container for Shop {
 
     fn tables(&self) -> Vec<Table> {
         let seller = if *self == Shop::WithRoomId { ColumnType::RoomId } else { ColumnType::Text };
-        vec![Table::new("prices", "$position").column("value", ColumnType::Integer).column("seller", seller)]
+        let prices = Table::new("prices", "$position").column("value", ColumnType::Integer).column("seller", seller);
+        vec![if *self == Shop::WithUnique { prices.unique(["value"], "That price is taken.") } else { prices }]
     }
 
     fn users(&self) -> Users<Vec<u64>, u64> {
@@ -102,5 +104,12 @@ async fn a_select_with_parts_runs_at_level_8() {
     assert_eq!(cheap, json!([{"value": 5}]));
     let all = node.query(Some(&shop), "prices", &ben, &[json!(null)]).await.unwrap();
     assert_eq!(all, json!([{"value": 5}, {"value": 9}]));
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deploy_of_unique_columns_waits_for_level_8() {
+    let node = deployed(Shop::WithUnique, "`unique` in the table \"prices\"").await;
+    assert_eq!(node.container().version(), 2);
     node.close().await;
 }
