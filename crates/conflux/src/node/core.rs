@@ -13,6 +13,7 @@ use crate::node::discovery::Discovery;
 use crate::node::discovery::peers::Founders;
 use crate::node::discovery::schema::Shapes;
 use crate::node::divergence::Divergence;
+use crate::node::duplicates::Duplicates;
 use crate::node::effects::EffectRunner;
 use crate::node::files::FileRequests;
 use crate::node::handle::Handle;
@@ -41,6 +42,7 @@ pub(crate) struct Core {
     pub(super) requests: Arc<LeaderRequests>,
     pub(crate) clocks: Arc<Clocks>,
     pub(crate) repairs: Arc<Repairs>,
+    pub(super) duplicates: Arc<Duplicates>,
     pub(crate) membership: Arc<Membership>,
     pub(super) divergence: Arc<Divergence>,
     pub(crate) open_views: Arc<OpenViewRegistry>,
@@ -109,6 +111,7 @@ impl Core {
             Arc::new(Discovery::new(node.clone(), health.clone(), membership.clone(), founders, random, shapes));
         let effects = Arc::new(EffectRunner::new(node.clone()));
         let repairs = Arc::new(Repairs::new(node.clone(), mailbox.clone(), requests.clone(), effects.clone()));
+        let duplicates = Arc::new(Duplicates::new(node.clone(), reader.clone()));
         let attendance = Arc::new(Attendance::new(node.clone()));
         let uploader = Uploader::new(node.clone(), reader.clone(), mailbox.clone()).map(Arc::new);
         let purges =
@@ -130,6 +133,7 @@ impl Core {
             requests,
             clocks,
             repairs,
+            duplicates,
             membership,
             divergence,
             open_views,

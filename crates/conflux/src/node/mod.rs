@@ -10,6 +10,7 @@ pub(crate) mod counted_attempts;
 pub(crate) mod discovery;
 mod dispatch;
 mod divergence;
+mod duplicates;
 pub(crate) mod effect_call;
 pub(crate) mod effect_error;
 pub(crate) mod effects;

@@ -36,6 +36,7 @@ impl Core {
             self.repairs.notice(),
             cold_store::notice(&self.node),
             self.node.tables.notice(),
+            self.duplicates.notice.get(),
             self.upgrades.notice.get(),
             self.upgrades.trials.notice(),
             self.discovery.unwanted_vote(),
@@ -63,6 +64,7 @@ impl Core {
             (TroubleKind::Clock, self.clocks.trouble.get()),
             (TroubleKind::WrongTimers, self.clocks.timer_trouble.get()),
             (TroubleKind::Tables, tables.trouble()),
+            (TroubleKind::Duplicate, self.duplicates.notice.get()),
             (
                 TroubleKind::Rooms,
                 cold.and_then(|cold| cold_store::notice(&self.node).or(cold.damage.get())).filter(|_| is_damaged),
@@ -123,6 +125,7 @@ impl Core {
             self.clocks.timer_trouble.watch(),
             self.clocks.deletion_notice.watch(),
             self.upgrades.notice.watch(),
+            self.duplicates.notice.watch(),
             self.proposer.waking_notice.watch(),
             self.proposer.limit_notice.watch(),
             self.effects.notice.watch(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use conflux_core::Failure;
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, join, join3};
 use tokio::time::Instant;
 
 use crate::base::process;
@@ -55,7 +55,12 @@ impl Core {
                 )),
                 process::spawn(
                     self.clone().supervise(
-                        join(self.purges.clone().follow_purges(), write_tables(self.node.clone())).map(drop),
+                        join3(
+                            self.purges.clone().follow_purges(),
+                            write_tables(self.node.clone()),
+                            self.duplicates.clone().watch(),
+                        )
+                        .map(drop),
                     ),
                 ),
             ];

@@ -77,6 +77,8 @@ pub(crate) struct Running {
     pub(crate) methods: Vec<String>,
     /// Whether the code declares a table or a select.
     pub(crate) has_tables: bool,
+    /// Whether a table of the code has a `unique`.
+    pub(crate) has_unique: bool,
 }
 
 impl Running {
@@ -93,6 +95,7 @@ impl Running {
             editions: store.editions(),
             methods: store.container().methods(),
             has_tables: !store.container().tables().is_empty() || !store.container().users().selects().is_empty(),
+            has_unique: store.container().tables().iter().any(|table| !table.unique.is_empty()),
         }
     }
 }
@@ -124,6 +127,8 @@ pub(crate) struct Published {
     pub(crate) applied: Notify,
     /// Notified when code with tables starts to run.
     pub(crate) recoded: Notify,
+    /// Notified when an import that has put rooms no longer holds them, and when the state or the code is replaced.
+    pub(crate) may_have_duplicates: Notify,
     /// Notified when the time of the latest purge has changed.
     pub(crate) purged: Notify,
     /// The time of the latest purge in the snapshot that was last loaded.
@@ -152,6 +157,7 @@ impl Published {
             sampled: Notify::new(),
             applied: Notify::new(),
             recoded: Notify::new(),
+            may_have_duplicates: Notify::new(),
             purged: Notify::new(),
             snapshot_purged_before: AtomicU64::new(0),
             content_ms: AtomicU64::new(0),
@@ -239,6 +245,7 @@ impl Published {
                 editions: Default::default(),
                 methods: Default::default(),
                 has_tables: Default::default(),
+                has_unique: Default::default(),
             });
         }
     }
@@ -251,10 +258,14 @@ impl Published {
         if store.holds().large_rooms().any(|room| before.large_room(room.digest()).is_none()) {
             self.has_large_room.notify_one();
         }
+        if before.all().iter().any(|hold| hold.is_written && !store.holds().is_half_written(&hold.scope)) {
+            self.may_have_duplicates.notify_one();
+        }
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let runs = Source { version: store.container().version(), code: store.code() };
         if another || running.source != runs {
             *running = Arc::new(Running::of(store));
+            self.may_have_duplicates.notify_one();
             if running.has_tables {
                 self.recoded.notify_one();
             }

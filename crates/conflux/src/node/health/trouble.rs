@@ -100,6 +100,8 @@ kinds! {
     Memory "memory": "Give the process more memory, or let rooms sleep with `--rooms-awake`.",
     /// The tables are behind, damaged, or cannot be written.
     Tables "tables": "Check the disk and its free space. It is safe to run `rm -r tables*` in the data directory, because the node builds those files again.",
+    /// Two rows share a value that `unique` forbids.
+    Duplicate "duplicate": "Import the `.undo` file of the abandoned import, or change the value in one of the two rooms with a call.",
     /// The size of a room, or the number of rooms, is near its limit or beyond it.
     Limit "limit": "Remove data, move a tenant to another cluster, or raise the limit that the reason names.",
     /// An import has held its rooms for a minute, and may have stopped halfway.
