@@ -24,6 +24,7 @@ use crate::common::{close, runs, serving};
 
 mod deploys;
 mod scan;
+mod unique;
 
 type Items = BTreeMap<u64, String>;
 
