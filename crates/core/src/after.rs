@@ -10,8 +10,8 @@ use serde_json::Value;
 use crate::api::agenda::{Agenda, Agendas, Presence};
 use crate::api::calls::Submission;
 use crate::api::container::{
-    BatchContext, Call, Container, Decided, Derived, Judgement, Reduction, Runtime, RuntimeRef, decide_each,
-    reduce_each, sampled,
+    BatchContext, Call, Container, Decided, Derived, Judgement, Reduction, Runtime, RuntimeRef, SampleScene,
+    decide_each, reduce_each, sample_in_chosen_room, sampled,
 };
 use crate::api::effects::{Bookmark, Effects};
 use crate::api::hints;
@@ -672,6 +672,14 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
 
     fn method(&self, name: &str, arguments: Vec<Value>) -> Result<New::Method, CallError> {
         self.new.method(name, arguments)
+    }
+
+    fn sample_in(
+        &self,
+        scene: SampleScene<'_, Self::State>,
+        random: &mut Random,
+    ) -> Result<Option<Self::Method>, String> {
+        sample_in_chosen_room(self, scene, random)
     }
 
     fn sample(&self, random: &mut Random) -> Result<Option<New::Method>, String> {

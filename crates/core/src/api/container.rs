@@ -207,11 +207,7 @@ pub trait Container: Send + Sync + 'static {
         scene: SampleScene<'_, Self::State>,
         random: &mut Random,
     ) -> Result<Option<Self::Method>, String> {
-        let Some(call) = self.sample(random)? else { return Ok(None) };
-        let Some(rooms) = self.rooms() else { return Ok(Some(call)) };
-        let Some(drawn) = rooms.room_of_method(&call) else { return Ok(Some(call)) };
-        let room = (scene.choose_room)(drawn, random);
-        Ok(Some(rooms.in_room(&room, call)))
+        sample_in_chosen_room(self, scene, random)
     }
 
     /// Returns the container's version, which distinguishes containers whose actions have different meanings. A node
@@ -700,6 +696,19 @@ fn refuse_duplicate<C: Container>(container: &C, message: &str) -> Result<Decisi
         Some(rejection) => Ok(Decision::Rejected(rejection)),
         None => Err(Failure { message: message.into(), at: None }),
     }
+}
+
+/// Implements [`Container::sample_in`] by [`Container::sample`]. The scene only chooses the room.
+pub(crate) fn sample_in_chosen_room<C: Container + ?Sized>(
+    container: &C,
+    scene: SampleScene<'_, C::State>,
+    random: &mut Random,
+) -> Result<Option<C::Method>, String> {
+    let Some(call) = container.sample(random)? else { return Ok(None) };
+    let Some(rooms) = container.rooms() else { return Ok(Some(call)) };
+    let Some(drawn) = rooms.room_of_method(&call) else { return Ok(Some(call)) };
+    let room = (scene.choose_room)(drawn, random);
+    Ok(Some(rooms.in_room(&room, call)))
 }
 
 /// Applies one action at a time.

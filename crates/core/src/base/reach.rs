@@ -106,6 +106,7 @@ impl Reach {
 
 /// The reason that a method or a view cannot reach another room.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ReachError {
     /// The running function has no access to other rooms.
     #[error("only the methods and views of `Rooms` or `Kinds` can reach other rooms")]

@@ -17,8 +17,8 @@ use serde_json::Value;
 use crate::api::agenda::{Agenda, Agendas, Presence};
 use crate::api::calls::Submission;
 use crate::api::container::{
-    BatchContext, Call, Container, Decided, Judgement, Reduction, Runtime, RuntimeRef, decide_each, holds, reduce_each,
-    sampled,
+    BatchContext, Call, Container, Decided, Judgement, Reduction, Runtime, RuntimeRef, SampleScene, decide_each, holds,
+    reduce_each, sample_in_chosen_room, sampled,
 };
 use crate::api::effects::{Bookmark, Effects};
 use crate::api::hints;
@@ -543,6 +543,14 @@ impl<C: Container> Container for Rooms<C> {
 
     fn invariant(&self, state: &Self::State) -> Result<(), String> {
         state.iter().filter_map(|(room, _)| self.invariant_in(state, room)).collect()
+    }
+
+    fn sample_in(
+        &self,
+        scene: SampleScene<'_, Self::State>,
+        random: &mut Random,
+    ) -> Result<Option<Self::Method>, String> {
+        sample_in_chosen_room(self, scene, random)
     }
 
     fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {
