@@ -11,6 +11,7 @@ mod ending;
 mod history;
 mod import;
 mod input;
+mod job_steps;
 mod keep;
 mod missed_upgrades;
 mod node;

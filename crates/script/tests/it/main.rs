@@ -10,6 +10,7 @@ mod effects;
 mod forms;
 mod further_mutations;
 mod guard;
+mod jobs;
 mod load;
 mod lookups;
 mod mutations;

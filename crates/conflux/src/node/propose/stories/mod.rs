@@ -1,5 +1,6 @@
 //! Drives the leader step by step, and checks the batches that it proposes. Each string is one batch.
 
+mod jobs;
 mod locks;
 mod stage;
 

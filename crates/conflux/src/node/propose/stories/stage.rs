@@ -6,9 +6,12 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use conflux_core::holds::{HoldChange, HoldStep};
 use conflux_core::payload::encode_foreign;
 use conflux_core::sleep::Transition;
-use conflux_core::{Batch, CallNumber, Container, InRoom, Incarnation, Record, RoomName, Rooms, SessionId, Verdict};
+use conflux_core::{
+    Batch, CallNumber, Container, InRoom, Incarnation, Record, RoomName, RoomScope, Rooms, SessionId, Verdict,
+};
 use futures_core::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::oneshot;
@@ -17,7 +20,9 @@ use crate::Node;
 use crate::channel::MemoryChannel;
 use crate::message::{Calls, SentCall};
 use crate::node::mailbox::Mailbox;
+use crate::node::mailbox::marks::Mark;
 use crate::node::propose::Proposer;
+use crate::node::propose::job_board::ListedJob;
 use crate::node::propose::leadership::{BatchLog, Leadership};
 use crate::node::propose::serving::{Lull, Serving};
 use crate::node::propose::stories::locks::{Locks, Method};
@@ -162,6 +167,17 @@ impl Leader<'_> {
         self.serving.term.work_in_background(&self.serving.leadership);
         self.serving.propose_own_work().await.unwrap();
         self.settle().await
+    }
+
+    /// Lets an operator hold a room.
+    pub(super) async fn hold(&mut self, room: &str) {
+        let scope = RoomScope::new([], [RoomName::new(room).unwrap()]);
+        let mark = Mark { hold: Some(HoldChange { scope, import: None, step: HoldStep::Begin }), ..Mark::default() };
+        self.serving.term.propose_mark(&mut self.serving.leadership, mark, None).await.unwrap();
+    }
+
+    pub(super) fn jobs(&self) -> Vec<ListedJob> {
+        self.serving.proposer.jobs.list()
     }
 
     /// Gives the oldest batch in flight its result.
