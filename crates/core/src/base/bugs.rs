@@ -305,7 +305,7 @@ pub enum Bug {
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 145] = [
+    pub const ALL: [Bug; 144] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
