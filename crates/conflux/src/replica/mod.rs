@@ -9,6 +9,7 @@ pub(crate) mod published;
 pub(crate) mod recent_calls;
 pub(crate) mod recorder;
 pub(crate) mod rooms;
+pub(crate) mod stored_job;
 pub(crate) mod subscription;
 pub(crate) mod unsent;
 pub(crate) mod viewing;

@@ -217,7 +217,9 @@ impl<C: Container> Importer<C> {
             let kind = room_kind::find(kinds(container), Some(&room));
             let known = kind.map_or_else(|| container.methods(), |kind| kind.methods.clone());
             if let Some(name) = merged.mutations.iter().find(|name| !known.contains(name)) {
-                return Err(format!("a timer or an effect would run the mutation {name:?}, which the code lacks"));
+                return Err(format!(
+                    "a timer, an effect or a job would run the mutation {name:?}, which the code lacks"
+                ));
             }
             if let Some(json) = merged.state {
                 after = self.with_json(self.read(container, &room, &json)?, &room)?;
@@ -333,7 +335,13 @@ impl<C: Container> Importer<C> {
         let agenda_of = |room: &SoleRoom<C>| {
             agendas_since(self.container(), &room.state, (&[Some(step.room.clone())], true), &[], now.elapsed).pop()
         };
-        let Agenda { wake, effects, .. } = agenda_of(after).unwrap_or_default();
+        let Agenda { wake, effects, jobs, .. } = agenda_of(after).unwrap_or_default();
+        // A job without a due time does not fit the code. If it is open already, it need not stop a repair.
+        let mut revived = jobs.iter().filter(|job| !step.work.continued.contains(&job.progress.id));
+        if let Some(job) = revived.find(|job| job.due_ms.is_none()) {
+            let failure = job.progress.failure.as_deref().unwrap_or_default();
+            return Err(format!("a job could not run, so delete it from the file: {failure}"));
+        }
         let wake = wake.map_err(|failure| failure.to_string())?;
         let effects = effects.map_err(|failure| failure.to_string())?;
         if self.is_foreign() && wake.as_ref().is_some_and(|wake| wake.time_ms().is_none()) {

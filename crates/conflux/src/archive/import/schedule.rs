@@ -1,4 +1,4 @@
-//! Decides which timers and effects of mutations an imported room keeps. `schedule.js` describes their form.
+//! Decides which timers, effects and jobs of mutations an imported room keeps. `schedule.js` describes their form.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::base::clock::about;
+use crate::replica::stored_job::StoredJob;
 
 /// The mark of repeated work names at most this many single rooms of the scope, and as many timers. Each marked timer has a copy.
 const MARKED_NAMES_MAX: usize = 256;
 
-/// How the timers and effects in the file are treated.
+/// How the timers, effects and jobs in the file are treated.
 #[derive(Clone, Copy)]
 pub(super) enum Rule<'a> {
     /// Nothing outside the scope happens again. The timers up to `now_ms`, and the effects since `export_ms`, may have run
@@ -21,6 +22,16 @@ pub(super) enum Rule<'a> {
     Repair { export_ms: u64, now_ms: u64, continued: Option<&'a [String]> },
     /// All are kept. The deadlines of effects move by the difference between the two clusters' `elapsed`.
     Release { elapsed_shift_ms: i128 },
+}
+
+impl Rule<'_> {
+    /// Returns whether the work with this id may have run since the export.
+    fn may_have_run(self, id: &String) -> bool {
+        match self {
+            Rule::Repair { continued: Some(ids), .. } => ids.binary_search(id).is_ok(),
+            _ => true,
+        }
+    }
 }
 
 /// The settings of [`merge`].
@@ -40,6 +51,8 @@ struct Schedule {
     failures: Map<String, Value>,
     effects: Map<String, Value>,
     effect_count: usize,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    jobs: Option<Map<String, Value>>,
 }
 
 /// The fields of a timer that must be right for it to run.
@@ -52,14 +65,14 @@ struct Timer {
     args: Vec<serde::de::IgnoredAny>,
 }
 
-/// Describes what an import does to the timers and effects of one room.
+/// Describes what an import does to the timers, effects and jobs of one room.
 #[derive(Default)]
 pub(super) struct WorkReport {
-    /// A description of each timer or effect of the file or the present room that will not run.
+    /// A description of each timer, effect or job of the file or the present room that will not run.
     pub(super) dropped: Vec<String>,
     /// A description of each one that runs although it may have run since the export.
     pub(super) repeated: Vec<String>,
-    /// The ids of the present room's timers and effects that stay.
+    /// The ids of the present room's timers, effects and jobs that stay.
     pub(super) continued: Vec<String>,
     /// The ids of all effects that the room will have.
     pub(super) effects: Vec<String>,
@@ -72,7 +85,7 @@ pub(super) struct Merged {
     /// The room's new state, if it differs from the file's.
     pub(super) state: Option<String>,
     pub(super) work: WorkReport,
-    /// The mutations that the kept timers and effects will run.
+    /// The mutations that the kept timers, effects and jobs will run in this room.
     pub(super) mutations: Vec<String>,
 }
 
@@ -101,8 +114,8 @@ pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -
         return Err(format!("`{SCHEDULE}` is wrong: the effect {id:?} lacks `run` or `method`"));
     }
     match rules.rule {
-        Rule::Repair { export_ms, now_ms, continued } => {
-            let may_have_run = |id: &String| continued.is_none_or(|ids| ids.binary_search(id).is_ok());
+        Rule::Repair { export_ms, now_ms, .. } => {
+            let may_have_run = |id: &String| rules.rule.may_have_run(id);
             let unrun = present.timers.keys().filter(|id| !schedule.timers.contains_key(*id));
             let unrun = Vec::from_iter(unrun.take(MARKED_NAMES_MAX).cloned());
             let mark_since = |time_ms| repeat_mark(rules.scope, &unrun, now_ms.saturating_sub(time_ms));
@@ -114,19 +127,24 @@ pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -
         }
         Rule::Release { elapsed_shift_ms } => shift_deadlines(&mut schedule, elapsed_shift_ms)?,
     }
-    for (noun, before, after) in
-        [("timer", &present.timers, &schedule.timers), ("effect", &present.effects, &schedule.effects)]
-    {
+    let present_jobs = present.jobs.unwrap_or_default();
+    let mut jobs = schedule.jobs.take().unwrap_or_default();
+    let mut mutations = merge_jobs(&mut jobs, &present_jobs, rules.rule, &mut work)?;
+    for (noun, before, after) in [
+        ("timer", &present.timers, &schedule.timers),
+        ("effect", &present.effects, &schedule.effects),
+        ("job", &present_jobs, &jobs),
+    ] {
         let (kept, lost): (Vec<_>, Vec<_>) = before.keys().partition(|id| after.contains_key(*id));
         work.continued.extend(kept.into_iter().cloned());
         work.dropped.extend(lost.iter().map(|id| format!("the present {noun} {id:?}, which the file lacks")));
     }
     work.continued.sort();
+    schedule.jobs = (!jobs.is_empty()).then_some(jobs);
     restart_inner_calls(&mut schedule, rules, &mut work);
     work.effects.extend(schedule.effects.keys().cloned());
 
     // The redundant fields are built again, so that an operator may delete a timer or an effect by itself.
-    let mut mutations = Vec::new();
     let mut order = BTreeMap::new();
     for (id, timer) in &schedule.timers {
         let Timer { time, turn, mutation, .. } = timer_of(timer)?;
@@ -141,7 +159,7 @@ pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -
     }
 
     let text = serde_json::to_string(&schedule).expect("it was read from JSON");
-    let is_empty = schedule.timers.is_empty() && schedule.effects.is_empty();
+    let is_empty = schedule.timers.is_empty() && schedule.effects.is_empty() && schedule.jobs.is_none();
     let state = (text != original).then(|| with_schedule(state, (!is_empty).then_some(&text)));
     Ok(Merged { state, work, mutations })
 }
@@ -174,7 +192,7 @@ fn repair_timers(
     for (id, timer) in &mut schedule.timers {
         let Some(mark) = mark_of(id, timer_of(timer)?.time) else { continue };
         if let Some(next) = present.timers.get(id) {
-            // A repeating job has set its next run under the same id.
+            // A repeating timer has set its next run under the same id.
             schedule.failures.shift_remove(id);
             schedule.failures.extend(present.failures.get(id).map(|failure| (id.clone(), failure.clone())));
             if timer["time"] != next["time"] {
@@ -227,6 +245,48 @@ fn repair_effects(
         effect["until"] = UNTIL_OF_REPEAT_MS.into();
         true
     });
+}
+
+/// Gives the file's `jobs` their present progress, so that no room gets a mutation twice. A job that has ended since the export
+/// stays only by [`Rule::Release`]. Returns the `done` of each job that stays although the present room lacks it.
+fn merge_jobs(
+    jobs: &mut Map<String, Value>,
+    present: &Map<String, Value>,
+    rule: Rule<'_>,
+    work: &mut WorkReport,
+) -> Result<Vec<String>, String> {
+    let mut mutations = Vec::new();
+    for (id, exported) in std::mem::take(jobs) {
+        let job: StoredJob = plain_json::from_value(exported.clone()).map_err(wrong)?;
+        let name = format!("the job {id:?} of the mutation {}", job.mutation);
+        if let Some(open) = present.get(&id) {
+            if *open != exported {
+                work.dropped.push(format!(
+                    "the earlier progress of {name}. The job continues at its present cursor {}, so the rooms that it has \
+                     reached since the export do not get the mutation again",
+                    open["cursor"]
+                ));
+            }
+            jobs.insert(id, open.clone());
+            continue;
+        }
+        match rule {
+            Rule::Repair { .. } if rule.may_have_run(&id) => {
+                let done = job.done.map(|done| format!(". Its mutation {done} does not run")).unwrap_or_default();
+                work.dropped.push(format!("{name}, which is not open in this cluster{done}"));
+                continue;
+            }
+            // The import that this file undoes has dropped the job, so the file has its last progress.
+            Rule::Repair { .. } => {}
+            Rule::Release { .. } => work.repeated.push(format!(
+                "{name}. It continues at the cursor {} in all matching rooms of this cluster, also outside the scope",
+                exported["cursor"]
+            )),
+        }
+        jobs.insert(id, exported);
+        mutations.extend(job.done);
+    }
+    Ok(mutations)
 }
 
 fn shift_deadlines(schedule: &mut Schedule, shift_ms: i128) -> Result<(), String> {
@@ -292,6 +352,7 @@ mod tests {
             failures: Map::new(),
             effects: effects.iter().map(effect).collect(),
             effect_count: effects.len(),
+            jobs: None,
         };
         json!({"n": 1, SCHEDULE: schedule}).to_string()
     }
@@ -357,5 +418,51 @@ mod tests {
             let expected = state(&[("once", 20)], &[("mail", until), ("ended", 0)]);
             assert_eq!(merged(&file, None, Rule::Release { elapsed_shift_ms }).state, Some(expected));
         }
+    }
+
+    /// Returns a state whose jobs have these ids, and have each reached that many rooms.
+    fn with_jobs(jobs: &[(&str, u64)]) -> String {
+        let job = |(id, rooms): &(&str, u64)| {
+            let job = json!({
+                "table": "t", "where": {}, "mutation": "m", "args": [], "done": "d", "cursor": format!("r{rooms}"),
+                "rooms": rooms, "rejected": 0, "aside": {},
+            });
+            ((*id).to_owned(), job)
+        };
+        json!({"n": 1, SCHEDULE: Schedule { jobs: Some(jobs.iter().map(job).collect()), ..Schedule::default() }})
+            .to_string()
+    }
+
+    #[test]
+    fn a_repair_keeps_only_open_jobs_with_their_present_progress() {
+        let file = with_jobs(&[("open", 1), ("ended", 1)]);
+        let result = merged(&file, Some(&with_jobs(&[("open", 5), ("newer", 2)])), REPAIR);
+        assert_eq!(result.state, Some(with_jobs(&[("open", 5)])));
+        assert_eq!((result.work.continued, result.mutations.len()), (vec!["open".to_owned()], 0));
+        let report = result.work.dropped.join("\n");
+        for part in [r#"present cursor "r5""#, "Its mutation d does not run", r#"the present job "newer""#] {
+            assert!(report.contains(part), "{report}");
+        }
+
+        assert_eq!(merged(&file, None, REPAIR).state.as_deref(), Some(r#"{"n":1}"#));
+    }
+
+    #[test]
+    fn the_way_back_and_a_release_revive_jobs() {
+        let file = with_jobs(&[("dropped", 1), ("kept", 1)]);
+        let undone = merged(&file, None, Rule::Repair { export_ms: 0, now_ms: 100, continued: Some(&["kept".into()]) });
+        assert_eq!((undone.state, undone.mutations.len()), (Some(with_jobs(&[("dropped", 1)])), 1));
+
+        let released = merged(&file, Some(&with_jobs(&[("kept", 5)])), Rule::Release { elapsed_shift_ms: 0 });
+        assert_eq!(released.state, Some(with_jobs(&[("dropped", 1), ("kept", 5)])));
+        assert_eq!((released.work.repeated.len(), released.mutations.len()), (1, 1));
+    }
+
+    #[test]
+    fn an_edited_file_may_lose_its_last_job_but_no_field_of_one() {
+        assert_eq!(merged(&with_jobs(&[]), None, REPAIR).state.as_deref(), Some(r#"{"n":1}"#));
+        let broken = with_jobs(&[("open", 1)]).replace(r#""rejected":0,"#, "");
+        let rules = MergeRules { rule: REPAIR, scope: &RoomScope::new(["acme/".into()], []), import_number: 7 };
+        assert!(merge(&broken, None, rules).err().unwrap().contains("missing field `rejected`"));
     }
 }
