@@ -97,10 +97,17 @@ pub enum Finding {
     #[error("timers would never fire, because the new code would not list them: {count}")]
     LostTimers { count: usize },
     #[error(
-        "timers or open effects still name mutations that the new code lacks: {}. Keep those until they are over",
+        "timers, open effects or jobs still name mutations that the new code lacks: {}. Keep those until they are over",
         .0.join(", ")
     )]
     LostMutations(Vec<String>),
+    #[error(
+        "open jobs would lose their place, because the new code drops them or renames the rooms: {count}. Wait for their end, or \
+         cancel them"
+    )]
+    LostJobs { count: usize },
+    #[error("open jobs would pause: {count}. For example, {example}. Keep what they need until they are over")]
+    UnfitJobs { count: usize, example: String },
     #[error(
         "the parameter `{parameter}` of the {function} has moved from position {from} to {to}, so open pages, waiting calls and \
          timers would pass it another value: keep the order, or use a new name for the function"
@@ -193,8 +200,8 @@ impl Finding {
             Finding::DuplicateValue { .. } => Topic::DuplicateValue,
             Finding::BrokenInvariant(_) => Topic::BrokenInvariant,
             Finding::FailingAgenda(_) => Topic::FailingAgenda,
-            Finding::LostEffects { .. } | Finding::LostTimers { .. } => Topic::LostWork,
-            Finding::LostMutations(_) => Topic::LostMutation,
+            Finding::LostEffects { .. } | Finding::LostTimers { .. } | Finding::LostJobs { .. } => Topic::LostWork,
+            Finding::LostMutations(_) | Finding::UnfitJobs { .. } => Topic::LostMutation,
             Finding::MovedParameter { .. } => Topic::MovedParameter,
             Finding::FailingView { .. } => Topic::FailingView,
             Finding::RemovedViews(_) | Finding::ChangedView(_) => Topic::ChangedView,

@@ -188,7 +188,7 @@ fn a_dry_run_warns_of_a_timer_whose_mutation_is_removed() {
     let without_timer = node.ask(&["upgrade", &renamed, "--dry-run"]).ended_with(1);
     assert!(!without_timer.prints(&["mutations would be removed: add"]).stdout.contains("timers"));
     node.ask(&["perform", "plan"]).ended_with(0);
-    let warning = "timers or open effects still name mutations that the new code lacks: add";
+    let warning = "timers, open effects or jobs still name mutations that the new code lacks: add";
     node.ask(&["upgrade", &renamed, "--dry-run"]).ended_with(1).prints(&[warning]);
 }
 
