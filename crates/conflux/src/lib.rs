@@ -222,10 +222,11 @@ mod documents {
 pub mod repair {
     pub use conflux_core::holds::{HoldChange, HoldStep, RoomHold};
 
+    pub use crate::api::jobs::JobStart;
     pub use crate::api::json::JsonRepairs;
     pub use crate::api::pending::{PendingChange, PendingReport};
     pub use crate::archive::import::{
         ExportLines, ImportError, ImportOptions, ImportPlan, RoomChange, fuzz_export, is_same_input, read_source,
     };
-    pub use crate::replica::pending::{PendingItem, PendingPart, PendingQuery};
+    pub use crate::replica::pending::{AsideRoom, PendingItem, PendingJob, PendingPart, PendingQuery};
 }

@@ -25,6 +25,7 @@ use crate::handlers::editions;
 use crate::handlers::events::follow;
 use crate::handlers::events::subscribe;
 use crate::handlers::history;
+use crate::handlers::jobs;
 use crate::handlers::metrics;
 use crate::handlers::perform;
 use crate::handlers::read;
@@ -95,6 +96,8 @@ fn routes() -> Vec<Route> {
         ("/rooms/import", Need::ADMIN, post(repair::import)),
         ("/pending", Need::READ, post(repair::pending)),
         ("/pending/change", Need::ADMIN, post(repair::change_pending)),
+        ("/jobs", Need::STATUS, get(jobs::list)),
+        ("/jobs", Need::ADMIN, post(jobs::start)),
         ("/tables", Need::READ, get(tables::describe)),
         ("/tables/export", Need::READ, get(tables::export)),
         ("/sql", Need::READ, post(tables::sql)),

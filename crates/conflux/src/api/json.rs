@@ -18,6 +18,7 @@ use futures_core::stream::BoxStream;
 use serde_json::Value;
 
 use crate::api::dry_run::UpgradeTrial;
+use crate::api::jobs::JobStart;
 use crate::api::pending::{PendingChange, PendingReport};
 use crate::api::upgrade::NewEdition;
 use crate::archive::backup::{Backup, BackupReader};
@@ -31,6 +32,7 @@ use crate::calls::cluster_time::ClusterTime;
 use crate::node::clocks::TimeReset;
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::files::FileSource;
+use crate::node::health::jobs::JobList;
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::Status;
 use crate::node::keep::BaseRequest;
@@ -439,7 +441,7 @@ pub trait JsonUsers: Send + Sync {
     fn changes(&self) -> BoxStream<'static, ()>;
 }
 
-/// The repairs of an operator: holds, timers and effects, and the steps that `conflux import` takes in order.
+/// The repairs of an operator: holds, timers, effects and jobs, and the steps that `conflux import` takes in order.
 #[doc(hidden)]
 pub trait JsonRepairs: Send + Sync {
     /// Returns the cluster's present holds, the oldest first.
@@ -453,6 +455,12 @@ pub trait JsonRepairs: Send + Sync {
 
     /// Cancels or corrects timers and effects.
     fn change_pending(&self, change: PendingChange) -> BoxFuture<'static, Result<PendingReport, MemberError>>;
+
+    /// Returns the leader's jobs, or only the one with this `id`.
+    fn jobs(&self, id: Option<String>) -> BoxFuture<'static, Result<JobList, MemberError>>;
+
+    /// Starts a job, and returns its id.
+    fn start_job(&self, start: JobStart) -> BoxFuture<'static, Result<String, MemberError>>;
 
     /// Checks the lines of an export, and describes what putting them would change.
     fn plan_import(

@@ -4,6 +4,7 @@ mod attempt_calls;
 pub(crate) mod builder;
 pub(crate) mod dry_run;
 mod incident;
+pub(crate) mod jobs;
 pub mod json;
 pub(crate) mod json_node;
 mod json_users;

@@ -1,4 +1,4 @@
-//! Lists, cancels and corrects the timers and effects of all rooms, for an operator.
+//! Lists, cancels and corrects the timers, effects and jobs of all rooms, for an operator.
 
 use conflux_core::addressing::check_room;
 use conflux_core::mutation::RESCHEDULE;
@@ -31,9 +31,9 @@ const TIMERS_PER_CALL: usize = 32;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum PendingChange {
-    /// Removes the timer with this id, and ends the effect with this id with an error.
+    /// Removes the timer and the job with this id, and ends the effect with this id with an error.
     Cancel {
-        /// The room, unless the container has none.
+        /// The room, unless the container has none. A job does not need it.
         room: Option<RoomName>,
         /// The id.
         id: String,
@@ -56,7 +56,7 @@ pub struct PendingReport {
     pub next: Option<RoomName>,
 }
 
-fn refused(why: impl ToString) -> MemberError {
+pub(super) fn refused(why: impl ToString) -> MemberError {
     MemberError::Refused(why.to_string())
 }
 
@@ -101,6 +101,12 @@ impl<C: Container> Node<C> {
     }
 
     async fn cancel_pending(&self, room: Option<RoomName>, id: String) -> Result<PendingReport, MemberError> {
+        let room = match room {
+            None if self.container().rooms().is_some() => {
+                self.core().jobs(Some(&id)).await?.listed.first().map(|job| job.room.clone())
+            }
+            given => given,
+        };
         check_room(&*self.container(), room.as_ref()).map_err(refused)?;
         let wanted_room = room.clone();
         let wanted_id = id.clone();

@@ -12,6 +12,7 @@ use futures_core::future::BoxFuture;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
+use crate::api::jobs::JobStart;
 use crate::api::json::JsonRepairs;
 use crate::api::node::Node;
 use crate::api::pending::{PendingChange, PendingReport};
@@ -21,6 +22,7 @@ use crate::archive::import::{
 };
 use crate::base::process;
 use crate::message::PutRooms;
+use crate::node::health::jobs::JobList;
 use crate::node::leader_requests::MemberError;
 use crate::replica::pending::{PendingPart, PendingQuery};
 use crate::tables::Claim;
@@ -248,6 +250,16 @@ impl<C: Container> JsonRepairs for Node<C> {
     fn change_pending(&self, change: PendingChange) -> BoxFuture<'static, Result<PendingReport, MemberError>> {
         let node = self.clone();
         async move { Node::change_pending(&node, change).await }.boxed()
+    }
+
+    fn jobs(&self, id: Option<String>) -> BoxFuture<'static, Result<JobList, MemberError>> {
+        let node = self.clone();
+        async move { node.core().jobs(id.as_deref()).await }.boxed()
+    }
+
+    fn start_job(&self, start: JobStart) -> BoxFuture<'static, Result<String, MemberError>> {
+        let node = self.clone();
+        async move { Node::start_job(&node, start).await }.boxed()
     }
 
     fn plan_import(

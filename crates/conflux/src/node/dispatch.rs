@@ -158,6 +158,7 @@ impl Core {
                 }
             }
             kind::PRESENCE_WANTED => self.attendance.send_whole_list(),
+            kind::JOBS => self.answer_jobs(arrival),
             kind::FILES => self.files.answer(arrival),
             kind::OPEN_VIEWS => self.open_views.answer(arrival),
             kind::SIGNALS => {

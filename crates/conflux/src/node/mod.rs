@@ -19,6 +19,7 @@ pub(crate) mod files;
 pub(crate) mod handle;
 pub(crate) mod health;
 pub(crate) mod instance;
+mod job_requests;
 pub(crate) mod keep;
 pub(crate) mod leader_requests;
 mod mailbox;

@@ -9,7 +9,7 @@ use crate::member::Member;
 use crate::node::cold_store;
 use crate::node::core::Core;
 use crate::node::divergence::tally::KnownDigests;
-use crate::node::health::metrics::{EffectMetrics, Metrics, Trouble, TroubleKind};
+use crate::node::health::metrics::{EffectMetrics, JobList, Metrics, Trouble, TroubleKind};
 use crate::node::health::status::{NOTICES, Status};
 use crate::raft::{Role, View};
 use crate::replica::published::StateInfo;
@@ -50,7 +50,7 @@ impl Core {
     }
 
     /// Returns the problems that need a person. Unlike the notices, they leave out progress and transient failures.
-    fn troubles(&self, effects: &[EffectMetrics], divergences: u64) -> Vec<Trouble> {
+    fn troubles(&self, effects: &[EffectMetrics], jobs: &JobList, divergences: u64) -> Vec<Trouble> {
         let cold = self.node.keeper.journal().cold();
         let tables = &self.node.tables;
         let is_damaged = cold.as_ref().is_some_and(|cold| cold.damage.get().is_some());
@@ -72,6 +72,7 @@ impl Core {
             (TroubleKind::Timers, self.failing_own_call()),
             (TroubleKind::Limit, self.proposer.limit_notice.get()),
             (TroubleKind::Effects, self.effects.notice.get().filter(|_| is_stuck)),
+            (TroubleKind::Jobs, jobs.trouble()),
             (TroubleKind::Server, self.node.activity.notice.get()),
             (TroubleKind::SignIn, self.node.activity.sign_in_problem()),
             (TroubleKind::Purge, self.purges.notice()),
@@ -146,6 +147,7 @@ impl Core {
         let (inbound_calls, inbound_bytes, inbound_dropped) = self.mailbox.inbound.metrics();
         let meters = &self.proposer.meters;
         let effects = self.effects.metrics();
+        let jobs = self.proposer.jobs.select(None);
         let snapshots = self.node.engine.snapshot_meters();
         Metrics {
             node: self.node.me().name.clone(),
@@ -171,7 +173,7 @@ impl Core {
             are_rooms_damaged: self.node.keeper.journal().cold().is_some_and(|cold| cold.damage.get().is_some()),
             is_sweeping: self.node.published.news_now().is_sweeping,
             is_purging: self.purges.is_pending(),
-            troubles: self.troubles(&effects, divergences),
+            troubles: self.troubles(&effects, &jobs, divergences),
             backup: self.uploader.as_ref().map(|uploader| uploader.report.metrics()),
             table_repairs: self.node.tables.repairs(),
             table_scans: self.node.tables.scans(),
@@ -179,6 +181,7 @@ impl Core {
             tables_lag: self.node.tables.are_declared().then(|| self.node.tables.lag()),
             server: self.node.activity.server(),
             effects,
+            jobs,
             followers: self.node.engine.follower_metrics(),
             log: self.node.engine.log_metrics(),
             answers,

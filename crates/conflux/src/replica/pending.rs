@@ -1,4 +1,4 @@
-//! Lists the timers and the open effects of all rooms.
+//! Lists the timers, the open effects and the jobs of all rooms.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,9 @@ use conflux_core::{
 };
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
+
+use crate::replica::stored_job::{StoredJob, StoredRetry};
 
 /// One part of a list covers at most this many rooms, and takes no further room once it has this many items.
 const PART_MAX: usize = 4096;
@@ -17,7 +19,7 @@ const PART_MAX: usize = 4096;
 /// An item shows this many bytes of its arguments.
 const ARGUMENT_BYTES_MAX: usize = 200;
 
-/// Selects timers and effects.
+/// Selects timers, effects and jobs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PendingQuery {
@@ -27,9 +29,9 @@ pub struct PendingQuery {
     pub room: Option<RoomName>,
     /// The `next` of the previous part.
     pub after: Option<RoomName>,
-    /// The mutation that a timer runs or that gets the outcome of an effect, or the kind of an effect.
+    /// The mutation that a timer or a job runs or that gets the outcome of an effect, or the kind of an effect.
     pub mutation: Option<String>,
-    /// The earliest time, in milliseconds since 1970. An open effect counts as due now.
+    /// The earliest time, in milliseconds since 1970. An open effect or job counts as due now.
     pub since_ms: Option<u64>,
     /// The latest time.
     pub until_ms: Option<u64>,
@@ -37,16 +39,16 @@ pub struct PendingQuery {
     pub wrong_time: bool,
 }
 
-/// A timer or an open effect.
+/// A timer, an open effect or a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingItem {
     /// The room, unless the container has none.
     pub room: Option<RoomName>,
     /// The id. The timer of `wake` has none.
     pub id: Option<String>,
-    /// The kind of an effect, or `None` for a timer.
+    /// The kind of an effect, or `None` for a timer and a job.
     pub effect: Option<String>,
-    /// The mutation or method that a timer runs, or that gets the outcome of an effect of `run`.
+    /// The mutation or method that a timer or a job runs, or that gets the outcome of an effect of `run`.
     pub mutation: Option<String>,
     /// The beginning of the arguments' JSON.
     pub args: String,
@@ -56,12 +58,54 @@ pub struct PendingItem {
     pub wrong_time: bool,
     /// Whether it repeats work from before an import, and so reaches nothing outside the scope of that import.
     pub repeated: bool,
+    /// The progress of a job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<PendingJob>,
+}
+
+/// The committed progress of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingJob {
+    /// The table whose rows select the rooms.
+    pub table: String,
+    /// The value of each column that selects the rows.
+    pub conditions: Map<String, Value>,
+    /// The last room that has had its turn.
+    pub cursor: Option<String>,
+    /// The number of rooms in which the mutation has succeeded.
+    pub rooms: u64,
+    /// The number of rooms in which it has rejected.
+    pub rejected: u64,
+    /// The rooms that wait for another attempt.
+    pub aside: Vec<AsideRoom>,
+    /// Whether the cursor has passed the last room.
+    pub is_scanned: bool,
+}
+
+/// A room that a job has set aside.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AsideRoom {
+    /// Its name.
+    pub room: RoomName,
+    /// The time of the next attempt, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// Why the last attempt has failed.
+    pub failure: String,
+}
+
+impl From<StoredJob> for PendingJob {
+    fn from(job: StoredJob) -> PendingJob {
+        let StoredJob { table, conditions, cursor, rooms, rejected, aside, is_scanned, .. } = job;
+        let aside =
+            aside.into_iter().map(|(room, StoredRetry { time, failure })| AsideRoom { room, time_ms: time, failure });
+        PendingJob { table, conditions, cursor, rooms, rejected, aside: aside.collect(), is_scanned }
+    }
 }
 
 /// One part of a list, in the order of the rooms.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PendingPart {
-    /// The selected timers and effects.
+    /// The selected timers, effects and jobs.
     pub items: Vec<PendingItem>,
     /// The timers and effects that cannot be listed, because the container's code fails or has made them invalid.
     pub problems: Vec<String>,
@@ -76,6 +120,8 @@ pub struct PendingPart {
 struct Schedule {
     timers: BTreeMap<String, ScheduledTimer>,
     effects: BTreeMap<String, ScheduledEffect>,
+    #[serde(default)]
+    jobs: BTreeMap<String, StoredJob>,
 }
 
 #[derive(Deserialize)]
@@ -156,9 +202,9 @@ impl<C: Container> PendingWork<C> {
         is_in_time && is_named && (item.wrong_time || !query.wrong_time)
     }
 
-    /// Returns the timers and effects of one room, and adds to `problems` what it cannot list.
+    /// Returns the timers, effects and jobs of one room, and adds to `problems` what it cannot list.
     fn items_of(&self, room: Option<&RoomName>, problems: &mut Vec<String>) -> Result<Vec<PendingItem>, RoomError> {
-        // A sleeping room has an alarm if it has a timer or an effect.
+        // A sleeping room has an alarm if it has a timer, an effect or a job.
         if let Some(room) = room
             && !self.all.is_awake(room)
             && self.all.row(room)?.and_then(|stored| stored.row?.alarms.timer).is_none()
@@ -170,8 +216,9 @@ impl<C: Container> PendingWork<C> {
         let own_problems = problems_of(&agenda);
         let wake = agenda.wake.unwrap_or_default();
         let effects = agenda.effects.unwrap_or_default();
+        let is_idle = wake.is_none() && effects.is_empty() && agenda.jobs.is_empty();
         // The agenda of an ended room leaves out its timers.
-        if wake.is_none() && effects.is_empty() && own_problems.is_empty() && agenda.is_ended == Ok(false) {
+        if is_idle && own_problems.is_empty() && agenda.is_ended == Ok(false) {
             return Ok(Vec::new());
         }
         let place = room.map(|room| format!("room {room:?}: ")).unwrap_or_default();
@@ -187,6 +234,7 @@ impl<C: Container> PendingWork<C> {
             time_ms: None,
             wrong_time: false,
             repeated: false,
+            job: None,
         };
         let mut items = Vec::new();
         // A container uses either the schedule of mutations, or the exports `wake` and `effects`.
@@ -219,6 +267,14 @@ impl<C: Container> PendingWork<C> {
             mutation: effect.done,
             repeated: effect.repeat.is_some(),
             args: shortened(effect.args.to_string()),
+            ..blank.clone()
+        }));
+        items.extend(schedule.jobs.into_iter().map(|(id, job)| PendingItem {
+            id: Some(id),
+            mutation: Some(job.mutation.clone()),
+            args: shortened(Value::from(job.args.clone()).to_string()),
+            repeated: job.repeat.is_some(),
+            job: Some(job.into()),
             ..blank.clone()
         }));
         Ok(items)

@@ -76,6 +76,8 @@ pub(crate) const KEPT: Kind = Kind(58);
 pub(crate) const PREPARE: Kind = Kind(59);
 /// Tells the members to delete the tables that they have prepared for a refused upgrade.
 pub(crate) const DISCARD: Kind = Kind(60);
+/// Asks the leader for its jobs. It is sent only at format level 8, which older conflux releases cannot serve.
+pub(crate) const JOBS: Kind = Kind(61);
 
 /// The human-readable name of a kind.
 pub(crate) fn name(kind: Kind) -> &'static str {
@@ -130,6 +132,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         KEPT => "kept",
         PREPARE => "prepare",
         DISCARD => "discard",
+        JOBS => "jobs",
         _ => "unknown",
     }
 }

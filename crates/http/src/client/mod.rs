@@ -26,6 +26,7 @@ mod events;
 mod failover;
 mod first_try;
 mod history;
+mod jobs;
 mod members;
 mod outcome;
 mod perform;

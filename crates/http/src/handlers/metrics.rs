@@ -31,6 +31,7 @@ pub fn metrics_text(metrics: &Metrics) -> String {
     render_upkeep(&mut out, metrics);
     render_load(&mut out, metrics);
     render_effects(&mut out, &metrics.effects);
+    render_jobs(&mut out, metrics);
     render_busiest(&mut out, &metrics.busiest);
     render_below(&mut out, metrics);
     out.text
@@ -241,6 +242,17 @@ fn render_effects(out: &mut Exposition, effects: &[EffectMetrics]) {
     family("succeeded_total", "counter", "Attempts that succeeded.", |it| it.succeeded.to_string());
     family("failed_total", "counter", "Attempts that failed.", |it| it.failed.to_string());
     family("given_up_total", "counter", "Effects that ended with an error.", |it| it.given_up.to_string());
+}
+
+/// Renders the counts of the jobs, if the container can have any.
+fn render_jobs(out: &mut Exposition, metrics: &Metrics) {
+    if metrics.rooms.is_none() || metrics.tables_lag.is_none() {
+        return;
+    }
+    let jobs = &metrics.jobs;
+    out.gauge("conflux_jobs_open", "Jobs that have not ended. Only the leader has any.", jobs.open);
+    out.gauge("conflux_jobs_paused", "Open jobs that take no further rooms for now.", jobs.paused);
+    out.gauge("conflux_jobs_rooms_aside", "Rooms that open jobs have set aside for another attempt.", jobs.aside);
 }
 
 /// Renders the rooms, methods and views that take the most time.

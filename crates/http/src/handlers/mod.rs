@@ -4,6 +4,7 @@ pub(crate) mod admin;
 pub(crate) mod editions;
 pub(crate) mod events;
 pub(crate) mod history;
+pub(crate) mod jobs;
 pub(crate) mod metrics;
 pub(crate) mod perform;
 pub(crate) mod read;

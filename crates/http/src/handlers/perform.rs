@@ -95,7 +95,7 @@ impl PerformRequest {
 }
 
 /// Validates a request id chosen by the caller.
-fn check_chosen(id: &str) -> Result<(), Refused> {
+pub(super) fn check_chosen(id: &str) -> Result<(), Refused> {
     let problem = match id {
         "" => "it is empty".into(),
         id if id.len() > REQUEST_ID_BYTES_MAX => format!("it has {} bytes", id.len()),

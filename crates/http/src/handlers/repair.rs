@@ -22,7 +22,7 @@ use crate::protocol::response::{self, Refused};
 /// The limit of the first line of an import, which names the rooms of its scope.
 const HEAD_BYTES_MAX: u64 = 16 << 20;
 
-fn repairs(app: &AppState) -> Result<&dyn JsonRepairs, Refused> {
+pub(super) fn repairs(app: &AppState) -> Result<&dyn JsonRepairs, Refused> {
     app.node.repairs().ok_or_else(|| Refused::new(StatusCode::CONFLICT, "refused", "this node cannot hold rooms"))
 }
 
@@ -40,7 +40,7 @@ pub(crate) async fn holds(State(app): State<Arc<AppState>>) -> Result<Response<B
     }
 }
 
-/// `POST /pending`: lists timers and effects.
+/// `POST /pending`: lists timers, effects and jobs.
 pub(crate) async fn pending(State(app): State<Arc<AppState>>, request: Request) -> Result<Response<Body>, Refused> {
     let form = "the optional fields `prefix`, `room`, `after`, `mutation`, `since_ms`, `until_ms` and `wrong_time`";
     let query = body::read(request, &app.options.limits, form).await?;
@@ -50,7 +50,7 @@ pub(crate) async fn pending(State(app): State<Arc<AppState>>, request: Request) 
     }
 }
 
-/// `POST /pending/change`: cancels or corrects timers and effects.
+/// `POST /pending/change`: cancels a timer, an effect or a job, or corrects timers.
 pub(crate) async fn change_pending(
     State(app): State<Arc<AppState>>,
     request: Request,

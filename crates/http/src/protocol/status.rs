@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conflux::metrics::{BackupMetrics, Busiest, Busy, EffectMetrics, Trouble};
+use conflux::metrics::{BackupMetrics, Busiest, Busy, EffectMetrics, JobList, Trouble};
 use conflux::{Compacted, Edition, Index, MemberStatus, RestorePoint, Status, UpgradeTrial};
 use serde::{Deserialize, Serialize};
 
@@ -79,6 +79,9 @@ pub struct NodeReport {
     /// The effects, by kind.
     #[serde(default)]
     pub effects: Vec<EffectReport>,
+    /// The jobs. Only the leader has any; `GET /jobs` returns them from every node.
+    #[serde(default, skip_serializing_if = "JobList::is_empty")]
+    pub jobs: JobList,
     /// The rooms, methods and views that take the most time. Empty from earlier releases.
     #[serde(default)]
     pub busiest: BusiestReport,
@@ -108,6 +111,7 @@ impl NodeReport {
             rooms_asleep: metrics.rooms_asleep,
             rooms_damaged: metrics.are_rooms_damaged,
             effects: metrics.effects.into_iter().map(EffectReport::from).collect(),
+            jobs: metrics.jobs,
             busiest: metrics.busiest.into(),
             server: metrics.server,
             troubles: metrics.troubles,

@@ -336,6 +336,13 @@ async fn responses_match_the_documented_set_exactly() {
         walk.ask(&server, "post /base", "/base", &headers, "{}").await;
         walk.ask(&server, "post /pending", "/pending", &headers, "{}").await;
         walk.ask(&server, "post /pending/change", "/pending/change", &headers, r#"{"move":{}}"#).await;
+        for path in ["/jobs", "/jobs?id=j", "/jobs?x=1"] {
+            walk.ask(&server, "get /jobs", path, &[], "").await;
+        }
+        for request_id in ["fill-1", ""] {
+            let job = json!({"room": "a", "table": "users", "mutation": "fill", "request_id": request_id});
+            walk.ask(&server, "post /jobs", "/jobs", &headers, &job.to_string()).await;
+        }
         walk.ask(&server, "get /rooms/holds", "/rooms/holds", &headers, "").await;
         walk.ask(&server, "post /rooms/hold", "/rooms/hold", &headers, r#"{"scope":{"prefixes":["a"]}}"#).await;
         let source =

@@ -2,8 +2,9 @@
 //! on a real node.
 
 use conflux::incident::RecordError;
+use conflux::metrics::JobList;
 use conflux::repair::{
-    ExportLines, HoldChange, ImportError, ImportOptions, ImportPlan, JsonRepairs, PendingChange, PendingPart,
+    ExportLines, HoldChange, ImportError, ImportOptions, ImportPlan, JobStart, JsonRepairs, PendingChange, PendingPart,
     PendingQuery, PendingReport, RoomHold,
 };
 use conflux::{
@@ -124,6 +125,19 @@ impl JsonRepairs for Scripted {
 
     fn change_pending(&self, _: PendingChange) -> BoxFuture<'static, Result<PendingReport, MemberError>> {
         self.leaders_answer(PendingReport::default())
+    }
+
+    fn jobs(&self, _: Option<String>) -> BoxFuture<'static, Result<JobList, MemberError>> {
+        let job = serde_json::json!({
+            "room": "a", "id": "j", "table": "users", "conditions": {}, "mutation": "fill", "cursor": "b", "rooms": 1,
+            "rejected": 0, "aside": 1, "is_paused": false, "failure": "a bug", "state": "open",
+        });
+        let list = serde_json::json!({"open": 1, "paused": 0, "aside": 1, "listed": [job]});
+        self.leaders_answer(serde_json::from_value(list).expect("it has all fields"))
+    }
+
+    fn start_job(&self, _: JobStart) -> BoxFuture<'static, Result<String, MemberError>> {
+        self.leaders_answer("j".to_owned())
     }
 
     fn plan_import(&self, _: ImportOptions, _: ExportLines) -> BoxFuture<'static, Result<ImportPlan, ImportError>> {

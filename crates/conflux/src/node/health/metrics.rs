@@ -15,6 +15,7 @@ pub use crate::calls::outcome::Answers;
 pub use crate::channel::ChannelMetrics;
 pub use crate::disk::DiskMetrics;
 pub use crate::node::effect_call::EffectMetrics;
+pub use crate::node::health::jobs::{JobList, JobState, ListedJob};
 pub use crate::node::health::trouble::{Trouble, TroubleKind};
 use crate::raft::Role;
 pub use crate::raft::{FollowerMetrics, LogMetrics};
@@ -90,6 +91,8 @@ pub struct Metrics {
     pub server: Option<ServerStatus>,
     /// The effects by kind: those that this node has a function for, and those that are open while it leads.
     pub effects: Vec<EffectMetrics>,
+    /// The jobs. Empty unless this node leads.
+    pub jobs: JobList,
     /// The metrics of the Raft log.
     pub log: LogMetrics,
     /// The lag and round-trip time of each other member. Empty unless this node leads.
@@ -197,6 +200,7 @@ impl Metrics {
             tables_lag: None,
             server: None,
             effects: Vec::new(),
+            jobs: JobList::default(),
             log: LogMetrics::default(),
             followers: Vec::new(),
             answers: Answers::default(),

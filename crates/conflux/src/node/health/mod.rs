@@ -1,5 +1,6 @@
 //! The status and metrics of a node, and its *notices*: texts in the status that describe current problems.
 
+pub(crate) mod jobs;
 pub mod metrics;
 pub(crate) mod quorum;
 pub mod status;

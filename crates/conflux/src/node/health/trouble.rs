@@ -82,6 +82,8 @@ kinds! {
     Timers "timers": "Fix the function that fails, and deploy it. If a migration has damaged the state, restore the time before it: `conflux restore --time`.",
     /// Effects have been stuck for a minute.
     Effects "effects": "Repair the receiver, or give all nodes the setting that the reason names.",
+    /// A failure delays a job.
+    Jobs "jobs": "Remove the cause, and the leader retries within an hour. To give the job up, run `conflux pending --cancel ID`.",
     /// The server functions are down.
     Server "server": "Read the server's error in the node's log, and deploy a fix.",
     /// The tokens of users cannot be verified.

@@ -5,27 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::{JobProgress, RoomName};
 
+use crate::node::health::jobs::{JobList, JobState, ListedJob};
+
 /// The number of jobs that stay listed after their end.
 const ENDED_MAX: usize = 100;
-
-/// Whether a job still runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JobState {
-    Open,
-    /// All rooms have had their turn, and the job's end is committed.
-    Finished,
-    /// The job was removed before its last room: by `cancel`, by an import, or with its room.
-    Cancelled,
-}
-
-/// One job on the [`JobBoard`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ListedJob {
-    /// The starting room.
-    pub(crate) room: RoomName,
-    pub(crate) progress: JobProgress,
-    pub(crate) state: JobState,
-}
 
 /// The jobs that this node knows as the leader of its present term. Its clones share them.
 #[derive(Clone, Default)]
@@ -44,13 +27,13 @@ impl JobBoard {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the open jobs, and then those that have ended last, the latest first.
-    pub(crate) fn list(&self) -> Vec<ListedJob> {
+    /// Lists the jobs, or only the one with this `id`.
+    pub(crate) fn select(&self, id: Option<&str>) -> JobList {
         let jobs = self.jobs();
-        let open = jobs.open.iter().flat_map(|(room, of_room)| {
-            of_room.values().map(|job| ListedJob { room: room.clone(), progress: job.clone(), state: JobState::Open })
-        });
-        open.chain(jobs.ended.iter().rev().cloned()).collect()
+        let is_selected = |job: &JobProgress| id.is_none_or(|id| job.id == id);
+        let open = jobs.open.iter().flat_map(|(room, of_room)| of_room.values().map(move |job| (room, job)));
+        let ended = jobs.ended.iter().rev().filter(|job| is_selected(&job.progress));
+        JobList::of(open.filter(|(_, job)| is_selected(job)), ended)
     }
 
     /// Adds an open job, or updates it.

@@ -10,7 +10,8 @@ use conflux_core::text::one_line;
 use conflux_core::{Job, JobCalls, JobProgress, RoomName};
 use tokio::time::Instant;
 
-use crate::node::propose::job_board::{JobBoard, JobState};
+use crate::node::health::jobs::JobState;
+use crate::node::propose::job_board::JobBoard;
 use crate::node::propose::plan::Now;
 use crate::node::propose::timer_budget::next_pause;
 

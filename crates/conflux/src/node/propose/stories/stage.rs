@@ -19,10 +19,10 @@ use tokio::sync::oneshot;
 use crate::Node;
 use crate::channel::MemoryChannel;
 use crate::message::{Calls, SentCall};
+use crate::node::health::jobs::ListedJob;
 use crate::node::mailbox::Mailbox;
 use crate::node::mailbox::marks::Mark;
 use crate::node::propose::Proposer;
-use crate::node::propose::job_board::ListedJob;
 use crate::node::propose::leadership::{BatchLog, Leadership};
 use crate::node::propose::serving::{Lull, Serving};
 use crate::node::propose::stories::locks::{Locks, Method};
@@ -177,7 +177,7 @@ impl Leader<'_> {
     }
 
     pub(super) fn jobs(&self) -> Vec<ListedJob> {
-        self.serving.proposer.jobs.list()
+        self.serving.proposer.jobs.select(None).listed
     }
 
     /// Gives the oldest batch in flight its result.
