@@ -102,7 +102,7 @@ for (const runtime of ['a script', 'Node']) {
     site.run('pending', '--room', 'bolt/3', '--cancel', site.pending('--room', 'bolt/3')[0].id)
     assert.throws(
       () => site.run('pending', '--room', 'acme/1', '--cancel', 'soon'),
-      /no timer or effect has the id/,
+      /no timer, effect or job has the id/,
     )
   })
 

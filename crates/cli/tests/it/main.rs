@@ -2,6 +2,7 @@
 //!
 //! They form a single test binary, so their shared code is built only once.
 
+mod backfill;
 mod common;
 mod current_reads;
 mod dev_server;

@@ -129,6 +129,14 @@ impl ProgressDisplay {
         }
     }
 
+    /// Hides the bar while `print` writes a line.
+    pub(crate) fn suspend(&self, print: impl FnOnce()) {
+        match &self.bar {
+            Some(bar) => bar.suspend(print),
+            None => print(),
+        }
+    }
+
     pub(crate) fn finish(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();

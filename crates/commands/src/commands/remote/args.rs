@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use conflux_core::RoomName;
 
+use super::each::EachOptions;
 use super::freshness::Freshness;
 use super::history::DiffOptions;
 use super::import::ImportOptions;
@@ -59,6 +60,20 @@ writes, and releases them. It exits with 3 if anything has changed since the dry
 {AT_HELP}
 {STATUS_HELP}"))]
     Import(ImportOptions),
+    /// Run a mutation once in each room that has a matching row, as for a backfill
+    #[command(after_help = format!("\
+Examples:
+  conflux each users moveNotes
+  conflux each follows listed '\"lamp\"' --where '{{\"other\": \"anna\"}}'
+  conflux each users moveNotes --no-wait
+  conflux each --follow ID
+
+The command starts a job, and shows its progress. The job survives elections and Ctrl-C; `conflux pending --cancel ID` ends it.
+A room in which the mutation fails is set aside, and is retried. If the job can only wait, the command exits with 1, unless it has
+--follow. It exits with 3 if the mutation has rejected in any room. Starting a job needs the admin role.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Each(EachOptions),
     /// Run SQL on the tables of all rooms, or save them as a file
     #[command(after_help = format!("\
 Examples:
@@ -197,7 +212,7 @@ A long list is read in parts, so it may miss rooms that are created meanwhile.
         #[command(flatten)]
         at: At,
     },
-    /// List the timers and open effects of all rooms, cancel one, or correct timers after a wrong clock
+    /// List the timers, open effects and jobs of all rooms, cancel one, or correct timers after a wrong clock
     #[command(after_help = format!("\
 Examples:
   conflux pending --mutation remind --until 2d
@@ -205,7 +220,7 @@ Examples:
   conflux pending --wrong-time
   conflux pending --move --mutation remind
 
-The list has the open effects first, and then the timers by their time. A cancelled effect ends with an error, which its `done` gets.
+The list has the open effects and jobs first, and then the timers by their time. A cancelled effect ends with an error, which its `done` gets.
 {AT_HELP}
 {STATUS_HELP}"))]
     Pending(PendingOptions),
@@ -217,7 +232,7 @@ Examples:
   conflux status --json | jq '.[].role'
 
 Asks every address, and compares the states of several nodes at the newest position that all of them have reached.
-Also shows the number of rooms and, if the leader is among the addresses, the effects and why any are stuck.
+Also shows the number of rooms, the jobs and, if the leader is among the addresses, the effects and why any are stuck.
 Names the busiest rooms, methods and views. Exits with 1 while a node needs a person or does not answer, and says what to do.
 {AT_HELP}
 {STATUS_HELP}"))]

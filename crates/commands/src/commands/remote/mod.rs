@@ -2,12 +2,14 @@
 
 mod args;
 mod download;
+mod each;
 mod exit_status;
 mod export;
 mod freshness;
 mod history;
 mod holds;
 pub(crate) mod import;
+mod jobs;
 mod log;
 mod member;
 mod pending;
@@ -78,6 +80,7 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
     match command {
         RemoteCommand::Perform(call) => call.perform(name),
         RemoteCommand::Import(options) => options.run(name),
+        RemoteCommand::Each(options) => options.run(name),
         RemoteCommand::Sql(options) => options.run(),
         RemoteCommand::Outcome { request_id, at } => print_outcome(at.client()?.outcome(&request_id)),
         RemoteCommand::State { read, .. } if read.keep_key_file.is_some() => {

@@ -1,4 +1,4 @@
-//! `conflux pending`: lists, cancels and corrects timers and effects.
+//! `conflux pending`: lists and cancels timers, effects and jobs, and corrects timers.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -27,7 +27,7 @@ pub(crate) struct PendingOptions {
     /// Only the rooms whose names start with this text
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
-    /// Only the timers of this mutation, and the effects of this kind or with this `done`
+    /// Only the timers and jobs of this mutation, and the effects of this kind or with this `done`
     #[arg(long, value_name = "NAME")]
     mutation: Option<String>,
     /// Only from this time on, such as 2026-12-28T14:00Z, or 2d for two days from now
@@ -45,7 +45,7 @@ pub(crate) struct PendingOptions {
     /// Print all of them as JSON lines, in the order of the rooms
     #[arg(long, conflicts_with = "change")]
     json: bool,
-    /// Cancel the timer or the effect with this id, in the room of --room
+    /// Cancel the timer, the effect or the job with this id, in the room of --room, which a job does not need
     #[arg(long, value_name = "ID", group = "change", conflicts_with_all = ["prefix", "mutation", "since", "until", "wrong_time"])]
     cancel: Option<String>,
     /// Move the timers of --mutation that were set while the time was ahead: each keeps its delay, which begins again now
@@ -125,6 +125,7 @@ fn work_of(item: &PendingItem) -> String {
     let work = match (&item.effect, &item.mutation) {
         (Some(kind), Some(done)) => format!("effect {kind}, then {done}"),
         (Some(kind), None) => format!("effect {kind}"),
+        (None, Some(mutation)) if let Some(job) = &item.job => format!("job {mutation} in {}", job.table),
         (None, mutation) => format!("timer {}", mutation.as_deref().unwrap_or_default()),
     };
     if item.repeated { format!("{work} (repeated after an import)") } else { work }
@@ -144,7 +145,7 @@ fn list(client: &Client, query: PendingQuery, limit: usize) -> Result<Exit, Remo
         Ok(())
     })?;
     if total == 0 {
-        tell!("no such timers or effects were found");
+        tell!("no such timers, effects or jobs were found");
         return Ok(exit);
     }
 
@@ -170,7 +171,7 @@ fn cancel(client: &Client, room: Option<RoomName>, id: String) -> Result<Exit, R
     let report = client.change_pending(&PendingChange::Cancel { room, id })?;
     if report.count == 0 {
         tell!(
-            "no timer or effect has the id {name} there. It may have ended: `conflux pending` lists the present ones"
+            "no timer, effect or job has the id {name} there. It may have ended: `conflux pending` lists the present ones"
         );
         return Ok(Exit::BadLines);
     }

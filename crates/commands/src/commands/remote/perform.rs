@@ -183,10 +183,7 @@ impl PerformArguments {
         if let Some(timeout) = self.timeout {
             words.extend(["--timeout".to_owned(), format!("{}ms", timeout.as_millis().max(1))]);
         }
-        words.extend(self.at.addresses.iter().flat_map(|address| ["--at".to_owned(), address.clone()]));
-        if let Some(path) = &self.at.token_file {
-            words.extend(["--token-file".to_owned(), path.display().to_string()]);
-        }
+        words.extend(self.at.words());
         words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
     }
 }

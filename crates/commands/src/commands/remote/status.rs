@@ -9,12 +9,13 @@ use std::time::Duration;
 use conflux::keep::format_time;
 use conflux::metrics::Trouble;
 use conflux::text::one_line;
-use conflux_core::Index;
+use conflux_core::{FORMAT_LEVEL, Index};
 use conflux_http::client::{Client, ClientError};
 use conflux_http::{BusiestReport, BusyReport, NodeReport, StatusReport};
 use serde_json::{Value, json};
 
 use crate::commands::remote::exit_status::{RemoteError, print_line};
+use crate::commands::remote::jobs::job_table;
 use crate::ui::columns::aligned;
 use crate::ui::exit::{Exit, Refusal};
 
@@ -51,6 +52,8 @@ struct Rows {
     rows: Vec<NodeRow>,
     /// The index at which the digests were taken.
     at: Option<Index>,
+    /// Whether the leader has not answered a follower's request for the jobs.
+    lacks_jobs: bool,
 }
 
 /// Shows the nodes once, or repeatedly if `again` is set.
@@ -106,7 +109,27 @@ impl Rows {
             let digest = digest.and_then(|digest| digest.join().expect("the client does not panic"));
             NodeRow { address, report: status, digest }
         });
-        Rows { rows: rows.collect(), at }
+        let mut rows = Rows { rows: rows.collect(), at, lacks_jobs: false };
+        rows.add_leaders_jobs(client);
+        rows
+    }
+
+    /// Only the leader's report has the jobs. Without that report, one follower asks the leader, and its report gets them.
+    fn add_leaders_jobs(&mut self, client: &Client) {
+        if self.reports().any(|report| report.status.leader.as_ref() == Some(&report.status.id)) {
+            return;
+        }
+        for (row, node) in self.rows.iter_mut().zip(client.each()) {
+            let Ok(report) = &mut row.report else { continue };
+            let may_have_jobs = report.rooms.is_some() && report.format_level >= Some(FORMAT_LEVEL);
+            if may_have_jobs && report.status.leader.is_some() {
+                match node.within(STATUS_TIME).jobs(None) {
+                    Ok(jobs) => report.jobs = jobs,
+                    Err(_) => self.lacks_jobs = true,
+                }
+                return;
+            }
+        }
     }
 
     fn reports(&self) -> impl Iterator<Item = &NodeReport> {
@@ -228,6 +251,7 @@ impl Rows {
             );
         }
         text + &self.rooms_and_effects()
+            + &self.jobs()
             + &self.servers()
             + &self.backup()
             + &self.busiest()
@@ -254,6 +278,9 @@ impl Rows {
         }
         if let Some(leader) = first.status.leader.as_ref().filter(|leader| !is_asked(leader)) {
             lines.push(format!("timers, effects and the backup, because only the leader {leader} reports them"));
+        }
+        if self.lacks_jobs {
+            lines.push("the jobs, because the leader has not answered".to_owned());
         }
         if !uncompared.is_empty() {
             lines.push(format!(
@@ -309,6 +336,12 @@ impl Rows {
             })
         });
         lines.collect()
+    }
+
+    /// Returns the jobs on new lines, or nothing if there are none. A deposed leader may still report some.
+    fn jobs(&self) -> String {
+        let latest = self.reports().filter(|report| !report.jobs.is_empty()).max_by_key(|report| report.status.term);
+        latest.map(|report| job_table(&report.jobs)).unwrap_or_default()
     }
 
     /// Returns a line for each node with server functions.
@@ -424,7 +457,7 @@ room "\"x\u{202e}"          -   90   -
 room "hall"                 30  10   -
 method "say"                25  -    -
 view "all"                  -   100  -"#;
-        assert_eq!(Rows { rows, at: None }.busiest(), expected);
-        assert_eq!(Rows { rows: vec![row("old", &json!({}))], at: None }.busiest(), "");
+        assert_eq!(Rows { rows, at: None, lacks_jobs: false }.busiest(), expected);
+        assert_eq!(Rows { rows: vec![row("old", &json!({}))], at: None, lacks_jobs: false }.busiest(), "");
     }
 }

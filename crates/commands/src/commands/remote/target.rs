@@ -58,6 +58,15 @@ impl At {
         Ok(self.token_of(token_file)?.iter().fold(client, |client, token| client.token(token)))
     }
 
+    /// Returns the words with which another command reaches the same nodes.
+    pub(super) fn words(&self) -> Vec<String> {
+        let mut words = Vec::from_iter(self.addresses.iter().flat_map(|address| ["--at".to_owned(), address.clone()]));
+        if let Some(path) = &self.token_file {
+            words.extend(["--token-file".to_owned(), path.display().to_string()]);
+        }
+        words
+    }
+
     /// Returns the strongest token of `--token-file`, or else of the project's token file.
     pub(crate) fn token(&self) -> Result<Option<String>, Refusal> {
         self.token_of(self.target()?.token_file)
