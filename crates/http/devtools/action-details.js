@@ -105,7 +105,7 @@ function scheduleOf(patch, title) {
     title,
     rows.length > 0 && table(title, ['Kind', 'Id', 'Call and time'], rows),
     changes.length > rows.length && muted(`These are the first ${rows.length}.`),
-    isEmptied && muted('The room’s last timer or its last effect has ended.'),
+    isEmptied && muted('The room’s last timer, effect or job has ended.'),
   )
 }
 

@@ -12,11 +12,13 @@ export const advances = (call) => call.outcome === 'action' || call.outcome === 
 /** @param {Call} call */
 export const callerOf = (call) => call.caller ?? call.source ?? ''
 
-/** The leader's calls for timers and effects, with the text that stands before the mutation that they run. */
+/** The leader's calls for timers, effects and jobs, with the text that stands before the mutation that they run. */
 const SCHEDULED_CALLS = new Map([
   ['(timer)', 'timer'],
   ['(outcome)', 'effect done'],
   ['(attempt)', 'effect progress'],
+  ['(step)', 'job step'],
+  ['(finish)', 'job done'],
 ])
 
 /** @param {Call} call */

@@ -1,4 +1,4 @@
-// Shows what a mutation has done: its changes to the state, and the timers and effects that it has set or ended.
+// Shows what a mutation has done: its changes to the state, and the timers, effects and jobs that it has set or ended.
 
 import { code, h } from './dom.js'
 import { callCode, clip, dateTime, json, oneLine, shortIds, spaced } from './values.js'
@@ -10,15 +10,15 @@ import { callCode, clip, dateTime, json, oneLine, shortIds, spaced } from './val
  */
 
 /**
- * A change to one timer or effect.
+ * A change to one timer, effect or job.
  *
  * @typedef {object} ScheduleChange
- * @property {'timer' | 'effect'} kind
+ * @property {'timer' | 'effect' | 'job'} kind
  * @property {string} id
  * @property {any} fields those that were set, or `null` if it has ended
  */
 
-/** The key under which a room's state holds its timers and effects. */
+/** The key under which a room's state holds its timers, effects and jobs. */
 export const SCHEDULE = '$conflux'
 
 /** A row of the list has space for only a few changes, and for short values. */
@@ -79,13 +79,14 @@ function operationOf({ op, path, value }) {
   return changeOf(keysOf(path), `${op === 'replace' ? '→ ' : ''}${brief(oneLine(value))}`)
 }
 
-/** The two lists of a schedule. */
+/** The lists of a schedule. */
 const LISTS = /** @type {const} */ ([
   { list: 'timers', kind: 'timer' },
   { list: 'effects', kind: 'effect' },
+  { list: 'jobs', kind: 'job' },
 ])
 
-/** Returns the timers and effects that a patch sets, changes or ends. @param {Operation[]} patch */
+/** Returns the timers, effects and jobs that a patch sets, changes or ends. @param {Operation[]} patch */
 export function scheduleChanges(patch) {
   /** @type {Map<string, ScheduleChange>} */
   const changes = new Map()
@@ -114,21 +115,24 @@ export function scheduleChanges(patch) {
   return [...changes.values()]
 }
 
-/** Whether a patch leaves a room without timers, without effects, or without both. It does not name them. @param {Operation[]} patch */
+/** Whether a patch leaves a room without timers, without effects or without jobs. It does not name them. @param {Operation[]} patch */
 export const emptiesSchedule = (patch) =>
   patch.some(({ op, path, value }) => {
     const [first, list, id] = keysOf(path)
     if (first !== SCHEDULE || id !== undefined) return false
-    return list === undefined ? op === 'remove' : /^(timers|effects)$/.test(list) && oneLine(value) === '{}'
+    if (list === undefined || list === 'jobs') return op === 'remove'
+    return /^(timers|effects)$/.test(list) && oneLine(value) === '{}'
   })
 
-/** Describes a timer or an effect by its call and its time. @param {ScheduleChange} change */
+/** Describes a timer, an effect or a job by its call and its time. @param {ScheduleChange} change */
 export function scheduled({ kind, fields }) {
   if (fields === null) return 'ended'
-  const { mutation, run, args, time, until, done } = fields
+  const { mutation, run, args, time, until, done, table, cursor } = fields
   const name = mutation ?? run
   const parts = [
-    name !== undefined && callCode({ method: name, args: kind === 'timer' ? (args ?? null) : [args] }, 60),
+    name !== undefined && callCode({ method: name, args: kind === 'effect' ? [args] : (args ?? null) }, 60),
+    table !== undefined && ['in the rooms of ', code(table)],
+    typeof cursor === 'string' && ['up to ', code(shortIds(cursor))],
     typeof time === 'number' && `at ${dateTime(time)}`,
     typeof until === 'number' && `until ${dateTime(until)}`,
     done !== undefined && ['and then ', code(done)],
@@ -138,7 +142,7 @@ export function scheduled({ kind, fields }) {
 
 /** @param {ScheduleChange} change */
 function scheduleText({ kind, id, fields }) {
-  const isNew = fields?.time !== undefined || fields?.run !== undefined
+  const isNew = fields?.time !== undefined || fields?.run !== undefined || fields?.table !== undefined
   const verb = fields === null ? 'ends' : isNew ? 'sets' : 'updates'
   return `${verb} the ${kind} ${clip(shortIds(fields?.run ?? id), VALUE_CHARS_MAX)}`
 }
@@ -161,7 +165,7 @@ export function mutationLine({ patch, result }, differences) {
     ...shown,
     all.length > SHOWN_MAX && h('span', { class: 'muted' }, 'and more'),
     ...scheduleChanges(patch).slice(0, SHOWN_MAX).map(scheduleText),
-    emptiesSchedule(patch) && 'ends the last timer or effect',
+    emptiesSchedule(patch) && 'ends the last timer, effect or job',
     result !== undefined && ['returns ', json(result, VALUE_CHARS_MAX)],
   ].filter(Boolean)
   if (parts.length === 0) return h('span', { class: 'muted' }, 'no change to the state')

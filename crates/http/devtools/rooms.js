@@ -1,10 +1,11 @@
-// The Rooms tab: the present users, timers and open effects at the page's moment.
+// The Rooms tab: the present users, timers and open effects at the page's moment, and the present jobs.
 
 import { ACCOUNT_KIND, AFTER_ACCOUNTS, isOfAccounts, withAccountsLast } from './accounts.js'
-import { poll } from './api.js'
+import { ApiError, poll } from './api.js'
 import { MOMENT, app, isLive, moment, subscribe, update } from './app.js'
 import { leader, watchCluster } from './cluster.js'
 import { badge, button, card, code, empty, h, icon, input, link, muted, notice, patch, table } from './dom.js'
+import { jobList } from './jobs.js'
 import { SCHEDULE } from './mutation.js'
 import { callCode, clip, count, dateTime, duration, json, parseJson, plural, shortIds } from './values.js'
 
@@ -79,6 +80,23 @@ async function loadRooms(ask, query) {
     return { ...page, agendas: own, hidesAccounts: true }
   const rest = await ask({ ...query, after: AFTER_ACCOUNTS })
   return { ...rest, agendas: [...own, ...rest.agendas], hidesAccounts: true }
+}
+
+/**
+ * Returns the leader's jobs, or `null` if there are none or it does not answer. The rest of the tab does not need them.
+ *
+ * @param {import('./app.js').Status} status
+ * @param {() => Promise<import('./jobs.js').JobList>} ask
+ * @returns {Promise<import('./jobs.js').JobList | null>}
+ */
+async function loadJobs(status, ask) {
+  if (status.role === 'leader' || status.leader === null) return status.jobs ?? null
+  try {
+    return await ask()
+  } catch (error) {
+    if (error instanceof ApiError) return null
+    throw error
+  }
 }
 
 /** @param {string[]} names @param {number} all */
@@ -260,6 +278,7 @@ export function mount(root) {
       const timers =
         hasSchedule &&
         (await post('/inspect/tree', { at: asked.at, path: [SCHEDULE, 'timers'], limit: 100 }, { node }))
+      const jobs = status && rooms !== null && (await loadJobs(status, () => get('/jobs', { node })))
       if (JSON.stringify(asked) !== JSON.stringify(query())) return
       const leads = status?.role === 'leader'
       next = more ? (agendas.at(-1)?.room ?? null) : null
@@ -289,6 +308,7 @@ export function mount(root) {
       )
       patch(
         content,
+        jobs && jobList(jobs, room),
         lists &&
           kinds.length > 0 &&
           card(

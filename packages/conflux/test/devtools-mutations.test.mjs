@@ -76,6 +76,6 @@ test('the page shows what mutations did, and the rooms of the application first'
   await click(page, 'All rooms')
   await click(page, 'Actions', '[role=tab]')
   for (const method of ['finish', 'unfinish']) await dev.perform({ room: 'project/other', method, args: [] })
-  await shows(page, '.call', /unfinish\(\)\s+ends the last timer or effect/)
+  await shows(page, '.call', /unfinish\(\)\s+ends the last timer, effect or job/)
   assert.deepEqual(errors, [])
 })
