@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conflux::laps::Lap;
+use conflux::lookups::AwakeRooms;
 use conflux::reach::{self, MethodSeed};
 use conflux::runtime::{Derived, Judgement, Reader, Runtime, RuntimeRef, Submission, ViewValue};
 use conflux::sleep::{PutState, Saved, Transition};
@@ -512,6 +513,10 @@ impl Runtime<Self> for JsContainer {
             },
             at: None,
         })
+    }
+
+    fn awake_rooms(&self, _: &JsState) -> Option<Arc<dyn AwakeRooms>> {
+        None
     }
 }
 

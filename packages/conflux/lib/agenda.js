@@ -10,6 +10,7 @@ const { Unfit } = require('../cjs/values')
 const { NOTHING, failed, lineOf } = require('./decision')
 const { thrownText } = require('./error')
 const { show } = require('./mutations')
+const { needsScript } = require('./script-only')
 const { namedCopy } = require('./weight')
 
 /** @typedef {InstanceType<typeof import('./container').Container>} Container */
@@ -83,12 +84,14 @@ function scheduledResult(name, schedule) {
 }
 
 /**
- * Returns why a timer or an effect of a mutation does not run, or `undefined`.
+ * Returns why a timer, an effect or a job of a mutation does not run, or `undefined`.
  *
  * @param {Container} container
  * @param {Schedule} schedule
  */
-function failureOf({ hooks }, { order, effectCount, failures }) {
+function failureOf({ hooks }, { order, effectCount, failures, jobs }) {
+  // An import has brought the jobs of a script.
+  if (jobs !== undefined) return needsScript(`the open job ${JSON.stringify(Object.keys(jobs)[0])}`)
   // An upgrade has added the export.
   if (hooks.wake !== undefined && order.length > 0) return `wake ${MESSAGES.strands()}`
   if (hooks.effects !== undefined && effectCount > 0) return `effects ${MESSAGES.strands()}`
@@ -104,6 +107,8 @@ function agendaOf(container, state, schedule, isWhole) {
   // An ended room runs no scheduled calls, but finishes its effects.
   const isEnded = schedule !== undefined && hasEnded(container, state)
   const asked = (/** @type {keyof typeof HOOKS} */ name) => {
+    // The leader does not know the jobs, and would remove them with their room.
+    if (name === 'ended' && schedule?.jobs !== undefined) return null
     if (container.hooks[name] !== undefined) return resultOf(container, name, state)
     return name === 'wake' && isEnded ? null : scheduledResult(name, schedule)
   }
@@ -118,7 +123,8 @@ function agendaOf(container, state, schedule, isWhole) {
       times.push(performance.now())
     }
   })
-  const failure = isWhole && !isEnded && schedule !== undefined ? failureOf(container, schedule) : undefined
+  const hasWork = schedule !== undefined && (!isEnded || schedule.jobs !== undefined)
+  const failure = isWhole && hasWork ? failureOf(container, schedule) : undefined
   const micros = PARTS.map((_, nth) => Math.round((times[nth + 1] - times[nth]) * 1000))
   return [...lines, failure === undefined ? '' : lineOf(failed(failure)), micros.join(' ')]
 }

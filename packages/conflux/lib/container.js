@@ -14,8 +14,11 @@ const { Misuse, actionJson, mutated, problemOf, schedulingKind } = require('./mu
 const { warnOnce } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
 const { Rejected, reject, unlessRejected } = require('./rejection')
+const { REFUSED, refuseGuards } = require('./script-only')
 const { countsInternal, firstCodeOf, reducedByImmer } = require('./stored-rules')
 const { Overgrown, boundedCopy, namedCopy } = require('./weight')
+
+const { find, count } = REFUSED
 
 const DRAFT_OPTIONS = { reducedByImmer, onChange: noteChange }
 
@@ -176,6 +179,7 @@ class Container {
       invariant,
       migrate,
     } = definition
+    refuseGuards(definition, refuse)
     const writes = /** @type {import('../cjs/exports').Writes} */ (writesOf(definition, true, warnOnce))
     const methods = { ...ownMethods, ...writes.mutations }
     const mutations = Object.keys({ ...writes.mutations, ...writes.internalMutations })
@@ -394,7 +398,23 @@ class Container {
       const caller = user === null ? null : user.caller
       const claims = user === null ? null : freezeAll(user.claims)
       return method(
-        { state, time, elapsed, index, origin, room, caller, claims, random, uuid, reject, read, also },
+        {
+          state,
+          time,
+          elapsed,
+          index,
+          origin,
+          room,
+          caller,
+          claims,
+          random,
+          uuid,
+          reject,
+          read,
+          also,
+          find,
+          count,
+        },
         ...args,
       )
     }

@@ -39,7 +39,7 @@ const isRefusal = ({ kind }) => kind === 'rejected' || kind === 'failed'
 const FOREIGN_FRAMES = [
   /[\\/]node_modules[\\/]immer[\\/]/,
   /[\\/]cjs[\\/](?:call-rules|draft|schedule|stored|values)\.js/,
-  /[\\/]conflux[\\/]lib[\\/](?:reach|rejection|mutations|weight)\.js/,
+  /[\\/]conflux[\\/]lib[\\/](?:reach|rejection|mutations|script-only|weight)\.js/,
   /<anonymous>\)$/,
 ]
 

@@ -9,6 +9,7 @@ const { thrownText } = require('./error')
 const { withoutSchedule } = require('./mutations')
 const { RoomMap } = require('./room-map')
 const { inRoom, isRoomName, kindOf } = require('./rooms')
+const { refuseGuards } = require('./script-only')
 
 /** @param {unknown} value */
 const show = (value) => inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 80 })
@@ -27,6 +28,7 @@ class Kinds {
     for (const [name, { invariantOfAll }] of listed) {
       if (invariantOfAll !== undefined) refuse(MESSAGES.invariantInKind(name))
     }
+    refuseGuards(options, refuse)
     const all = [...this.kinds.values()]
     this.hasMutations = all.some(({ hasMutations }) => hasMutations)
     /** @type {number} */

@@ -16,6 +16,7 @@ const FUNCTIONS = new Set([
   'present',
   'ended',
   'audience',
+  'beforeMutation',
   'sample',
   'disguise',
 ])

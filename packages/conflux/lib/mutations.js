@@ -11,6 +11,7 @@ const { DRAFT, TooHeavy, Unfit, isObject } = require('../cjs/values')
 const { Patch, TEXT_MAX, leastLength, noteChange } = require('./changes')
 const { textOf } = require('./error')
 const { Rejected, unlessRejected } = require('./rejection')
+const { REFUSED } = require('./script-only')
 const { CALL, boundedCopy, keptCopy, namedCopy, withinGrowth } = require('./weight')
 
 const { ATTEMPT, OUTCOME, REPEAT, RESCHEDULE, SCHEDULE, TIMER, problemOf } = scheduling
@@ -178,6 +179,7 @@ function mutated({ mutation, args, isForUser, onStored, schedule, request }, sta
         requests.push(scheduling.effectRequest(kind, { id, elapsed }, name, given, options))
         return id
       },
+      each: REFUSED.each,
     }
     try {
       const returned = unlessRejected(() => mutation(context, ...args))
@@ -204,7 +206,7 @@ function mutated({ mutation, args, isForUser, onStored, schedule, request }, sta
 }
 
 /**
- * Returns the schedule after some requests, or `undefined` if no timer and no effect is left.
+ * Returns the schedule after some requests, or `undefined` if no timer, effect or job is left.
  *
  * @param {any} schedule
  * @param {Request[]} requests

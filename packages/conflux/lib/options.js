@@ -34,6 +34,7 @@ const OF_KEEP = ['keep', 'keepKeyFile', 'keepEvery', 'keepFor']
 const OF_CONTAINER = [
   'mutations',
   'internalMutations',
+  'beforeMutation',
   'methods',
   'reduce',
   'initialState',

@@ -6,6 +6,7 @@ const { GROWTH_MAX, LENGTH_MAX, MESSAGES } = require('../cjs/call-rules')
 const { Unfit } = require('../cjs/values')
 const { weightOf } = require('./changes')
 const { isRoomName, roomMismatch, stateIn } = require('./rooms')
+const { needsScript } = require('./script-only')
 const { namedCopy } = require('./weight')
 
 /** The number of rooms that one call or view may reach, including its own. */
@@ -40,18 +41,18 @@ class Reach {
     this.#whole = undefined
   }
 
-  /** @param {'read' | 'also'} name @param {any} room @returns {string} */
-  #add(name, room) {
+  /** @param {'read' | 'also'} name @param {any} room @param {string} [called] the function that `also` queues @returns {string} */
+  #add(name, room, called) {
     if (typeof room !== 'string' || !room.isWellFormed())
       throw new TypeError(`${name} ${MESSAGES.wrongRoom(show(room))}`)
-    const why = this.#obstacle(room, name === 'also')
+    const why = this.#obstacle(room, called)
     if (why !== undefined) throw new TypeError(`${name}: ${why}`)
     if (room !== this.#own && !this.rooms.includes(room)) this.rooms.push(room)
     return room
   }
 
-  /** @param {string} room @param {boolean} isCalled */
-  #obstacle(room, isCalled) {
+  /** @param {string} room @param {string | undefined} called */
+  #obstacle(room, called) {
     if (this.#own === null) return 'the container has no rooms'
     if (this.#whole === undefined) return MESSAGES.keptContext()
     if (!isRoomName(room))
@@ -59,7 +60,9 @@ class Reach {
     if (this.rooms.length + 1 >= ROOMS_MAX && room !== this.#own && !this.rooms.includes(room)) {
       return `a call or a view may reach ${ROOMS_MAX} rooms, and ${JSON.stringify(room)} would be one more`
     }
-    if (isCalled && (room === this.#own || this.queue.some((queued) => queued.room === room))) {
+    if (called !== undefined && (room === this.#own || this.queue.some((queued) => queued.room === room))) {
+      if (this.#edition.in(room).container.isMutation(called))
+        return needsScript(`a further mutation in the room ${JSON.stringify(room)}`)
       return `a call runs at most one function in each room, and ${JSON.stringify(room)} has one already`
     }
     return roomMismatch(this.#edition.container, room)
@@ -82,7 +85,7 @@ class Reach {
       this.#weight += weightOf(copy, Infinity)
       if (this.#weight > GROWTH_MAX)
         throw new RangeError(MESSAGES.endlessValue('the queue of also', LENGTH_MAX))
-      this.queue.push({ room: this.#add('also', room), name, args: copy })
+      this.queue.push({ room: this.#add('also', room, name), name, args: copy })
     } catch (error) {
       throw error instanceof Unfit ? new TypeError(`also got ${error.message}`) : error
     }

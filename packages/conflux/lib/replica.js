@@ -3,7 +3,7 @@
 
 const { performance } = require('node:perf_hooks')
 const { LENGTH_MAX, MESSAGES } = require('../cjs/call-rules')
-const { OUTCOME, RESCHEDULE, TIMER, forOtherRoom, isPutBack } = require('../cjs/schedule')
+const { EACH, OUTCOME, RESCHEDULE, TIMER, forOtherRoom, isPutBack } = require('../cjs/schedule')
 const { Unfit, copies } = require('../cjs/values')
 const { agendaOf, hasEnded, unlessOpen } = require('./agenda')
 const { changeHashOf, patchBetween } = require('./changes')
@@ -28,6 +28,7 @@ const {
   stateIn,
   withState,
 } = require('./rooms')
+const { needsScript } = require('./script-only')
 const { applied, loaded, mutatedIn, partsOf, stepAt } = require('./step')
 const { CALL, MIGRATION, Overgrown, roomAction, withinGrowth } = require('./weight')
 
@@ -519,6 +520,7 @@ class Replica {
     const { own } = this.editions
     const mismatch = roomMismatch(container, room)
     if (mismatch !== undefined) return failed(mismatch)
+    if (name === EACH) return failed(needsScript('each'))
     const isRemoval = name === null
     if (isRemoval) return stateIn(whole, room) === undefined ? NOTHING : REMOVAL
     const part = edition.in(room)
