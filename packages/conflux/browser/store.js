@@ -479,7 +479,7 @@ class Store {
         const given = JSON.parse(JSON.stringify(args))
         isRejected = false
         const result = mutations[name](
-          { ...context, ...fixed, ...planning, run: fixed.uuid, state },
+          { ...context, ...fixed, ...planning, run: fixed.uuid, each: fixed.uuid, state },
           ...given,
         )
         if (isRejected || (result !== undefined && complaint(result, 'result') !== null)) refuseCall()

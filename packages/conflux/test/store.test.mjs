@@ -176,6 +176,25 @@ testBoth(
   },
 )
 
+test('a store predicts a call that starts a job, but not one with a lookup', async () => {
+  const mutations = {
+    use(/** @type {any} */ call, /** @type {string} */ name) {
+      call.state.used = name
+      call[name]('users', {}, 'use')
+    },
+  }
+  const initialState = { used: '' }
+  const [other] = cluster({ initialState, mutations }, ['a'])
+  const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, { initialState, mutations })
+  stores.push(store)
+  await store.ready()
+  for (const [name, used] of Object.entries({ each: 'each', find: '', count: '' })) {
+    const performing = store.perform('use', [name])
+    assert.deepEqual(store.getState(), { used })
+    await assert.rejects(performing, /does not work inside Node/)
+  }
+})
+
 test('a store created before its node gets the state later', async () => {
   const port = await freePort()
   /** @type {any} */
