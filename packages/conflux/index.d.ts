@@ -326,10 +326,16 @@ declare namespace conflux {
     /** Removes the timer with this id, or the effect or job for which `run` or `each` has returned it. It does nothing if there is none. */
     cancel(id: string): void
     /**
-     * Returns the time of the timer with this id, the kind of the open effect with this id, or `null` if there is neither. Ask this in
-     * place of storing a flag, which an import or a rejection could leave without its timer.
+     * Returns the time of the timer with this id, the kind of the open effect, the counts of the open job, or `null` if there is none. Ask
+     * this in place of storing a flag, which an import or a rejection could leave without its timer.
      */
-    pending(id: string): { time: number; kind?: undefined } | { kind: string; time?: undefined } | null
+    pending(
+      id: string,
+    ):
+      | { time: number; kind?: undefined; rooms?: undefined; rejected?: undefined }
+      | { kind: string; time?: undefined; rooms?: undefined; rejected?: undefined }
+      | (JobCounts & { time?: undefined; kind?: undefined })
+      | null
     /** Starts an effect once the call is committed, and returns the effect's id. The guide is `docs/guide/effects.md`. */
     run<Kind extends keyof Effects & string>(
       kind: Kind,
@@ -376,6 +382,8 @@ declare namespace conflux {
     readonly state: Readonly<State>
     /** The leader's wall clock, in milliseconds since 1970. */
     readonly time: number
+    /** How long the cluster has served, in milliseconds. */
+    readonly elapsed: number
     /** Rejects the call, and does not return. The caller gets `message`, and the optional JSON in `data`. */
     reject(message?: string, data?: Json): never
   }
@@ -825,8 +833,8 @@ declare namespace conflux {
     /** The mutations that users may not call. */
     internalMutations?: Functions
     /**
-     * Runs before each public mutation that has a caller, also through `also`, and may reject the call. It gets the mutation's name and its
-     * unchecked arguments. Only a script can have it.
+     * Runs before each public mutation or method that has a caller, also through `also`. It gets the name and the unchecked arguments, may
+     * reject the call, and must return nothing. Only a script can have it.
      */
     beforeMutation?(context: BeforeMutationContext<any>, name: string, args: readonly unknown[]): void
     /**

@@ -49,6 +49,10 @@ export interface MethodContext<State> extends Context {
   read(room: string): any
   /** With rooms: runs a method of another room after this one. All rooms change together, or none does. */
   also(room: string, method: string, args?: readonly unknown[]): void
+  /** With rooms: returns the rows of all rooms that match. The conditions must fit an index of the table. */
+  find(table: string, conditions: object, options?: { limit?: number; desc?: boolean }): any[]
+  /** Like `find`, but returns the number of the rows. */
+  count(table: string, conditions: object, options?: { limit?: number }): number
   /** Rejects the call. The caller gets the message and `data`. */
   reject(message: string, data?: Json): never
 }
@@ -59,17 +63,38 @@ export interface MutationContext<State> extends Omit<MethodContext<State>, 'stat
   readonly state: State
   /** Runs a mutation of this room at a wall-clock `time`, without a caller. A timer with the same `id` is replaced. */
   schedule(id: string, time: number, mutation: string, args?: readonly unknown[]): void
-  /** Removes a timer, or the effect for which `run` has returned this id. */
+  /** Removes a timer, or the effect or job for which `run` or `each` has returned this id. */
   cancel(id: string): void
-  /** Returns the time of the timer with this id, the kind of the open effect, or `null`. Ask this in place of storing a flag. */
-  pending(id: string): { time: number; kind?: undefined } | { kind: string; time?: undefined } | null
+  /** Returns the time of the timer with this id, the kind of the open effect, the counts of the open job, or `null`. Ask this in place of storing a flag. */
+  pending(
+    id: string,
+  ):
+    | { time: number; kind?: undefined; rooms?: undefined; rejected?: undefined }
+    | { kind: string; time?: undefined; rooms?: undefined; rejected?: undefined }
+    | { rooms: number; rejected: number; time?: undefined; kind?: undefined }
+    | null
   /** Starts an effect, and returns its id. The internal mutation `done` gets its `EffectOutcome` and `args`. `until` is a time of `elapsed`. */
   run(
     kind: string,
     args?: unknown,
     options?: { done?: string; until?: number; attempts?: number; progress?: string },
   ): string
+  /** With rooms: starts a job that runs a mutation once in each room with a matching row, and returns the job's id. */
+  each(
+    table: string,
+    conditions: object,
+    mutation: string,
+    args?: readonly unknown[],
+    options?: { done?: string },
+  ): string
 }
+
+/** The export `beforeMutation`. It runs before each public call that has a caller, and may reject it. */
+export type BeforeMutation<State> = (
+  context: ViewContext<State> & Pick<MethodContext<State>, 'time' | 'elapsed' | 'find' | 'count'>,
+  name: string,
+  args: readonly unknown[],
+) => void
 
 /** Changes the state, and may return a result for its caller. Throwing fails the call. */
 export type Mutation<State> = (context: MutationContext<State>, ...args: any[]) => unknown

@@ -77,7 +77,10 @@ export type CheckedTable<State, Table> = Table extends { from: infer Path extend
         from: Path
         columns?: { [Name in keyof ColumnsOf<Table>]: CheckedColumn<EntryAt<State, Path>, Path, Name> }
         indexes?: readonly (readonly `${IndexedColumn<Table, Path>}${'' | ' desc'}`[])[]
-        unique?: readonly { columns: readonly IndexedColumn<Table, Path>[]; message: string }[]
+        unique?: readonly {
+          columns: readonly `${IndexedColumn<Table, Path>}${'' | ' desc'}`[]
+          message: string
+        }[]
         search?: readonly (keyof ColumnsOf<Table>)[]
       }
   : { from: string }

@@ -49,7 +49,7 @@ const user = {
       call.each('users', {}, 'listed', [call.find('users', {})[0].room])
     }),
   },
-  internalMutations: { listed(_: Call, _listing: string) {} },
+  internalMutations: { listed: (call: Call, listing: string) => call.cancel(listing) },
 }
 user satisfies Container
 
