@@ -12,11 +12,14 @@ const { eventually, filesWith, freePort, launch, until } = require('./launcher')
 const { checkedServer } = require('./server')
 const { checkedArguments, userOf } = require('./server-context')
 const { checkedResponse } = require('./server-response')
+const { firstRoomsOf } = require('./test-rooms')
 const { openScript } = require('./test-script')
 
 /** @typedef {import('./server-context').User} User */
 /** @typedef {{ time: number, seed: number, effectFunction: (kind: string) => import('./effects').EffectFunction }} Settings */
-/** @typedef {{ runningEffects: number, nextMs: number | null, rooms: string[] | null, violation: string | null, failure: string | null, thrown: string | null }} Report as `Settled` in Rust */
+/** @typedef {{ runningEffects: number, nextMs: number | null, rooms: string[] | null, violation: string | null, failure: string | null, thrown: string | null, jobs: ReportedJob[] }} Report as `Settled` in Rust */
+/** @typedef {{ room: string, isOpen: boolean, progress: Omit<Job, 'room'> }} ReportedJob */
+/** @typedef {import('../types/testing').Job} Job */
 /** @typedef {{ operator: InstanceType<typeof import('./server-context').Operator>, advanceClock: (ms: number) => Promise<Report>, close: () => Promise<void> }} TestNode */
 
 /** The default start of the clock: 2030-01-01 at 00:00 UTC. */
@@ -66,11 +69,30 @@ async function openInNode(app, settings) {
   return /** @type {TestNode} */ (node)
 }
 
+/** @param {ReportedJob} job @returns {Job} */
+function jobOf({
+  room,
+  progress: { id, table, conditions, mutation, rooms, rejected, aside, failure: why },
+}) {
+  return { id, room, table, conditions, mutation, rooms, rejected, aside, failure: why }
+}
+
+/** Describes the failures of jobs that an earlier report did not have. @param {ReportedJob[]} jobs @param {ReportedJob[]} earlier */
+function newFailuresOf(jobs, earlier) {
+  const known = new Map(earlier.map(({ progress }) => [progress.id, progress.failure]))
+  return jobs
+    .map(jobOf)
+    .filter((job) => job.failure !== null && job.failure !== known.get(job.id))
+    .map((job) => `the job of ${job.mutation}, which ${job.room} has started, is delayed: ${job.failure}`)
+}
+
 class Test {
   #node = /** @type {TestNode} */ (/** @type {unknown} */ (undefined))
   /** @type {import('./server').Server | undefined} */
   #server
   #now = 0
+  /** The number of jobs that the test has started itself. */
+  #jobCount = 0
   /** The attempts that wait for the test. @type {Set<{ kind: string }>} */
   #held = new Set()
   /** The attempts that server functions are running. @type {Set<Promise<unknown>>} */
@@ -86,13 +108,14 @@ class Test {
 
   /** @param {any} app @param {any} options */
   async open(app, options) {
-    checkNames('start', options, ['time', 'seed', 'server', 'access'])
-    const { time = START, seed = 1, server, access = false } = options
+    checkNames('start', options, ['time', 'seed', 'server', 'access', 'rooms'])
+    const { time = START, seed = 1, server, access = false, rooms = {} } = options
     if (typeof access !== 'boolean') wrong('access', `must be true or false, not ${String(access)}`)
     this.#now = new Date(time).getTime()
     if (!(this.#now >= 0)) wrong('time', `must be a date from 1970 on, not ${String(time)}`)
     if (!(Number.isSafeInteger(seed) && seed >= 0))
       wrong('seed', `must be a whole number, not ${String(seed)}`)
+    const firstRooms = firstRoomsOf(rooms, this.#now)
     this.#server = server === undefined ? undefined : checkedServer(server)
     const effectFunction =
       (/** @type {string} */ kind) => (/** @type {any} */ args, /** @type {any} */ context) =>
@@ -104,18 +127,29 @@ class Test {
       : openScript(file.startsWith('file:') ? fileURLToPath(file) : file, settings)))
     if (access) this.#access = new AccessTable(node.operator)
     node.operator.onPublish = (room, name, value) => this.#published.push({ room, name, value })
-    await this.#settle(0).catch((error) => node.close().then(() => Promise.reject(error)))
+    await this.#begin(firstRooms).catch((error) => node.close().then(() => Promise.reject(error)))
     return {
       ...this.#operatorIn(undefined),
       now: () => this.#now,
       advance: (/** @type {number} */ ms) => this.#advance(ms),
       effects: (/** @type {string | undefined} */ kind) =>
         [...this.#held].filter((held) => kind === undefined || held.kind === kind),
+      jobs: () => (this.#report?.jobs ?? []).filter(({ isOpen }) => isOpen).map(jobOf),
       rooms: () => this.#rooms(),
       access: (accessOptions = {}) => this.#accessText(accessOptions),
       close: () => node.close(),
       [Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose')]: () => node.close(),
     }
+  }
+
+  /** @param {unknown[]} firstRooms */
+  async #begin(firstRooms) {
+    await this.#settle(0)
+    if (firstRooms.length === 0) return
+    const findings = await this.#node.operator.run({ verb: 'firstRooms', name: 'start', args: firstRooms })
+    for (const finding of findings)
+      console.warn('conflux: a deploy of this code to these rooms would need --force: %s', finding)
+    await this.#settle(0)
   }
 
   #rooms() {
@@ -222,6 +256,7 @@ class Test {
         ? [`the state violates the invariant: ${violation}`]
         : []
     if (failing !== null && failing !== before?.failure) problems.push(failing)
+    problems.push(...newFailuresOf(report.jobs, before?.jobs ?? []))
     if (thrown !== null) problems.push(thrown)
     if (problems.length > 0) throw failure('failed', problems.join('\n'))
   }
@@ -251,6 +286,32 @@ class Test {
     )
   }
 
+  /** Returns the function `each` of a handle. @param {string | undefined} room */
+  #jobStarter(room) {
+    const startJob = this.#performer((job) =>
+      this.#node.operator.run({ verb: 'each', room, args: checkedArguments('each', [job]) }),
+    )
+    return async (
+      /** @type {string} */ table,
+      /** @type {Record<string, unknown>} */ conditions,
+      /** @type {string} */ mutation,
+      /** @type {unknown} */ args = [],
+    ) => {
+      // JSON would drop an undefined value, and the job would reach more rooms.
+      if (conditions === undefined || Object.values(conditions ?? {}).includes(undefined))
+        wrong(
+          'each',
+          'got undefined in its conditions: pass an object whose values are defined, or {} for all rows',
+        )
+      const requestId = `conflux/testing job ${this.#jobCount++}`
+      const id = await startJob({ room, table, conditions, mutation, args, request_id: requestId })
+      const job = this.#report?.jobs.find(({ progress }) => progress.id === id)
+      if (job === undefined)
+        throw failure('forgotten', `the job of ${mutation} has ended, but too many others have ended since`)
+      return jobOf(job)
+    }
+  }
+
   /** Returns the function `fetch` of a handle. @param {User | null} user */
   #fetcher(user) {
     return this.#settled(async (/** @type {string} */ path, /** @type {RequestInit | undefined} */ init) => {
@@ -278,6 +339,7 @@ class Test {
       room: (/** @type {string} */ name) => this.#operatorIn(name),
       as: (/** @type {string} */ caller, claims = {}) => this.#userIn(userOf(caller, claims), room),
       perform: this.#performer(perform),
+      each: this.#jobStarter(room),
       state,
       sql,
       published: (/** @type {string} */ name) =>

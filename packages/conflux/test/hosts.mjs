@@ -11,13 +11,13 @@ export function onBothHosts(declare) {
   describe('inside Node', () => declare('Node'))
 }
 
-/** Starts the container with this source until the test ends. It may import `packages`. `warnings` returns what it has logged so far. */
-export async function startOn(t, host, source, packages = []) {
+/** Starts the container with this source until the test ends. It may import `packages`, and `start` gets `options`. `warnings` returns what it has logged so far. */
+export async function startOn(t, host, source, packages = [], options = {}) {
   const programs = new Programs(t, { 'app.mjs': source })
   programs.link(...packages)
   const app = pathToFileURL(path.join(programs.directory, 'app.mjs'))
   const mocks = [t.mock.method(console, 'log', () => {}), t.mock.method(process, 'emitWarning', () => {})]
-  const site = await start(host === 'script' ? app : await import(app))
+  const site = await start(host === 'script' ? app : await import(app), options)
   t.after(site.close)
   const warnings = () => mocks.flatMap(({ mock }) => mock.calls.map((call) => call.arguments.join(' ')))
   return { ...site, warnings }

@@ -29,6 +29,45 @@ export interface Options {
   server?: Server
   /** Whether each call and query of a user is first tried as all users, for {@link Test.access}. The trials change nothing. Default: `false`. */
   access?: boolean
+  /**
+   * The rooms with which the test begins, by name. Each passes through `migrate`, the invariant and the check of `unique`, as in a deploy.
+   * Timers that are due run before `start` resolves.
+   */
+  rooms?: Readonly<Record<string, FirstRoom>>
+}
+
+/** A room as earlier code, or the present code, has left it. */
+export interface FirstRoom {
+  /** The `version` of the code that has written the state, or of its kind. It is 1 if that code had none. */
+  version: number
+  /** The state, in the shape of that version. */
+  state: unknown
+  /** The timers that `schedule` has set, by their ids. */
+  timers?: Readonly<
+    Record<string, { time: Date | string | number; mutation: string; args?: readonly unknown[] }>
+  >
+}
+
+/** A job of `each`, as it was when the test last waited for the node. */
+export interface Job {
+  /** The id that `each` has returned. */
+  id: string
+  /** The starting room. */
+  room: string
+  /** The table whose rows select the rooms. */
+  table: string
+  /** The value of each column that selects the rows. */
+  conditions: Record<string, unknown>
+  /** The mutation that runs in each room. */
+  mutation: string
+  /** The number of rooms in which the mutation has succeeded. */
+  rooms: number
+  /** The number of rooms in which it has rejected. */
+  rejected: number
+  /** The number of rooms that wait for another attempt, which `advance` brings about. */
+  aside: number
+  /** The latest failure that still delays the job, or `null`. */
+  failure: string | null
 }
 
 /** The options of {@link Test.access}. */
@@ -76,6 +115,16 @@ export interface TestOperator<App = any, In extends string = string> extends Pic
   room: <Name extends string>(name: RoomName<App, Name>) => TestOperator<App, Name>
   /** Returns a handle for one user. */
   as: (caller: string, claims?: Record<string, unknown>) => TestUser<App, In>
+  /**
+   * Starts a job in the handle's room, as an operator starts a backfill, and resolves with the job once it has reached all rooms. The
+   * arguments are those of a mutation's `each`. It needs a script.
+   */
+  each: (
+    table: string,
+    conditions: Readonly<Record<string, string | number | boolean | null>>,
+    mutation: string,
+    args?: readonly unknown[],
+  ) => Promise<Job>
   /** Returns the values that server functions have published under this name in the room, oldest first. */
   published: <Name extends SignalName<ContainerOf<App, In>>>(
     name: Name,
@@ -109,8 +158,8 @@ export interface Attempt {
 }
 
 /**
- * A running application. Calls run in the order in which the test makes them. Each `perform` resolves once the timers and `room` effects
- * that it causes have run, too. A step rejects with the code `failed` if the state then violates the invariant, or if a timer fails.
+ * A running application. Calls run in the order in which the test makes them. Each `perform` resolves once the timers, jobs and `room` effects
+ * that it causes have run, too. A step rejects with the code `failed` if the state then violates the invariant, or if a timer or a job fails.
  */
 export interface Test<App = any> extends TestOperator<App> {
   /** Returns the time of the clock, in milliseconds since 1970. */
@@ -119,6 +168,8 @@ export interface Test<App = any> extends TestOperator<App> {
   advance: (ms: number) => Promise<void>
   /** Returns the attempts that wait for the test because no server function runs them, of one kind or of all. */
   effects: (kind?: string) => Attempt[]
+  /** Returns the jobs that are still open, because a room or their `done` has failed. */
+  jobs: () => Job[]
   /** Returns the names of the rooms, sorted. */
   rooms: () => string[]
   /**

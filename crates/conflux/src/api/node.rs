@@ -397,6 +397,7 @@ impl<C: Container> Node<C> {
             violation,
             failure: self.core().failing_own_call(),
             thrown: self.core().take_unheard_error(),
+            jobs: self.core().settled_jobs(),
         })
     }
 

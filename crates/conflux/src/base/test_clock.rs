@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conflux_core::Stamps;
+use conflux_core::{JobProgress, RoomName, Stamps};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -43,6 +43,20 @@ pub struct Settled {
     pub failure: Option<String>,
     /// The first failure of an effect's mutation since the last report.
     pub thrown: Option<String>,
+    /// The open jobs, and those that have ended last.
+    pub jobs: Vec<SettledJob>,
+}
+
+/// A job in the report of an idle node.
+#[derive(Clone, Debug, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SettledJob {
+    /// The starting room.
+    pub room: RoomName,
+    /// Whether the job has neither finished nor been cancelled.
+    pub is_open: bool,
+    /// Its counts and its failure.
+    pub progress: JobProgress,
 }
 
 impl TestClock {

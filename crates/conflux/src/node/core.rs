@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use conflux_core::Random;
 use tokio::task::JoinHandle;
 
+use crate::base::test_clock::SettledJob;
 use crate::base::usage::Usage;
 use crate::disk::EntryId;
 use crate::node::clocks::Clocks;
@@ -25,6 +26,7 @@ use crate::node::membership::Membership;
 use crate::node::open_views::OpenViewRegistry;
 use crate::node::presence::Attendance;
 use crate::node::propose::Proposer;
+use crate::node::propose::job_board::{JobState, ListedJob};
 use crate::node::purge::Purges;
 use crate::node::read::Reader;
 use crate::node::repair::Repairs;
@@ -80,6 +82,13 @@ impl Core {
     /// Returns the first failure of an effect's mutation since the last call.
     pub(crate) fn take_unheard_error(&self) -> Option<String> {
         self.proposer.unheard.take_thrown()
+    }
+
+    /// Returns the leader's jobs for a test.
+    pub(crate) fn settled_jobs(&self) -> Vec<SettledJob> {
+        let settled =
+            |ListedJob { room, progress, state }| SettledJob { room, is_open: state == JobState::Open, progress };
+        self.proposer.jobs.list().into_iter().map(settled).collect()
     }
 
     pub(crate) async fn take_base(&self, request: BaseRequest) -> Result<(), MemberError> {

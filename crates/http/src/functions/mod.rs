@@ -5,6 +5,7 @@
 
 mod exchange;
 mod exports;
+mod first_rooms;
 mod frame;
 mod link;
 mod operations;

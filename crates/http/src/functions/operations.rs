@@ -23,6 +23,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
+use crate::functions::first_rooms::{self, FirstRoom};
 use crate::functions::trials;
 
 /// The number of names that one operation lists.
@@ -73,6 +74,10 @@ enum Verb {
     Progress,
     /// Moves the clock of a test.
     Advance,
+    /// Creates the rooms in `args`, with which a test begins.
+    FirstRooms,
+    /// Starts the job that `args` has. Only tests ask for it.
+    Each,
 }
 
 #[derive(Deserialize)]
@@ -252,7 +257,13 @@ impl Operations {
         let caller =
             user.map(|user| Caller::new(&user.caller)?.with_claims(&user.claims)).transpose().map_err(invalid)?;
         let needs_room = || match verb {
-            Verb::Advance | Verb::Rooms | Verb::Sql | Verb::AccountsSql | Verb::Names | Verb::Progress => false,
+            Verb::Advance
+            | Verb::FirstRooms
+            | Verb::Rooms
+            | Verb::Sql
+            | Verb::AccountsSql
+            | Verb::Names
+            | Verb::Progress => false,
             Verb::Query => users.needs_room(&name),
             _ => users.has_rooms(),
         };
@@ -336,6 +347,18 @@ impl Operations {
                 let advance = self.advance.get().ok_or_else(|| invalid("this node has the real clock"))?;
                 let report = advance(ms.unwrap_or_default());
                 Ok(report.map(|it| it.map_or_else(|why| failure("closed", &why), |it| value(&it.to_string()))).boxed())
+            }
+            Verb::FirstRooms | Verb::Each if !users.has_rooms() => Err(invalid(HAS_NO_ROOMS)),
+            Verb::FirstRooms => {
+                let rooms: Vec<FirstRoom> = conflux::plain_json::from_value(Value::Array(args)).map_err(invalid)?;
+                let findings = async move { first_rooms::create(&*scoped, &rooms).await };
+                Ok(findings.map(|it| it.map_or_else(invalid, |it| value(&json!(it).to_string()))).boxed())
+            }
+            Verb::Each => {
+                let job =
+                    conflux::plain_json::from_value(args.into_iter().next().unwrap_or_default()).map_err(invalid)?;
+                let started = node.repairs().ok_or_else(|| invalid("this node has no jobs"))?.start_job(job);
+                Ok(started.map(|it| it.map_or_else(invalid, |id| value(&json!(id).to_string()))).boxed())
             }
             Verb::Progress => {
                 let call = attempt.and_then(|attempt| self.attempts().get(&attempt).cloned());
