@@ -26,7 +26,6 @@ use crate::node::membership::Membership;
 use crate::node::open_views::OpenViewRegistry;
 use crate::node::presence::Attendance;
 use crate::node::propose::Proposer;
-use crate::node::propose::job_board::{JobState, ListedJob};
 use crate::node::purge::Purges;
 use crate::node::read::Reader;
 use crate::node::repair::Repairs;
@@ -86,9 +85,7 @@ impl Core {
 
     /// Returns the leader's jobs for a test.
     pub(crate) fn settled_jobs(&self) -> Vec<SettledJob> {
-        let settled =
-            |ListedJob { room, progress, state }| SettledJob { room, is_open: state == JobState::Open, progress };
-        self.proposer.jobs.list().into_iter().map(settled).collect()
+        self.proposer.jobs.settled()
     }
 
     pub(crate) async fn take_base(&self, request: BaseRequest) -> Result<(), MemberError> {

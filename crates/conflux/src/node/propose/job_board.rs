@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::{JobProgress, RoomName};
 
+use crate::base::test_clock::SettledJob;
 use crate::node::health::jobs::{JobList, JobState, ListedJob};
 
 /// The number of jobs that stay listed after their end.
@@ -34,6 +35,21 @@ impl JobBoard {
         let open = jobs.open.iter().flat_map(|(room, of_room)| of_room.values().map(move |job| (room, job)));
         let ended = jobs.ended.iter().rev().filter(|job| is_selected(&job.progress));
         JobList::of(open.filter(|(_, job)| is_selected(job)), ended)
+    }
+
+    /// Lists all jobs for a test.
+    pub(crate) fn settled(&self) -> Vec<SettledJob> {
+        let jobs = self.jobs();
+        let mut all = Vec::new();
+        for (room, of_room) in &jobs.open {
+            for progress in of_room.values() {
+                all.push(SettledJob { room: room.clone(), is_open: true, progress: progress.clone() });
+            }
+        }
+        for ListedJob { room, progress, .. } in &jobs.ended {
+            all.push(SettledJob { room: room.clone(), is_open: false, progress: progress.clone() });
+        }
+        all
     }
 
     /// Adds an open job, or updates it.
