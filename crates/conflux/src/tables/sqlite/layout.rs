@@ -3,8 +3,8 @@
 //! The rows of `issues` are in the table `_issues`, which has two further columns: the row's number `_row`, and its checksum
 //! `_sum`. `issues` is a view without them, `issues_text` is its search table, and `_issues reads` its recording table.
 
-use conflux_core::Table;
 use conflux_core::tables::Column;
+use conflux_core::{ColumnType, Table};
 
 use crate::tables::reads::ColumnSet;
 use crate::tables::results::TableFault;
@@ -12,7 +12,7 @@ use crate::tables::schema::Schema;
 use crate::tables::sqlite::database::{Database, Stored};
 use crate::tables::sqlite::recording_table::{create_recording_sql, recording_name};
 use crate::tables::sqlite::search;
-use crate::tables::sqlite::values::{ROOM_DEFINITION, definition};
+use crate::tables::sqlite::values::{NAME_COLLATION, ROOM_DEFINITION, definition};
 
 /// Returns `, "name"` and a suffix for each column. The names were checked, so they need no escaping.
 pub(super) fn listed<'a>(names: impl IntoIterator<Item = &'a String>, suffix: &str) -> String {
@@ -59,10 +59,31 @@ pub(super) fn stored_columns(table: &Table, declared: &[String]) -> Vec<String> 
     table.order_of(declared).map(|(name, _)| name.to_owned()).collect()
 }
 
-/// Returns the list for `order by` or `create index`. Each column comes with whether it descends.
-pub(super) fn ordering<'a>(columns: impl Iterator<Item = (&'a str, bool)>) -> String {
-    let term = |(name, descends): (&str, bool)| format!(r#""{name}"{}"#, if descends { " desc" } else { "" });
-    Vec::from_iter(columns.map(term)).join(", ")
+/// Returns `+` if an index in the file has a column only as the expression `+"name"`, and otherwise the empty text.
+///
+/// That is how it has the keys that it does not declare. The planner then does not see that the index covers them, so they
+/// change the plan of no select. It would otherwise prefer such an index even where it reads far more rows.
+pub(super) fn sign_in_index(table: &Table, declared: &[String], column: &str) -> &'static str {
+    let is_declared = table.order_of(declared).take(declared.len()).any(|(name, _)| name == column);
+    let is_appended_key = !declared.is_empty() && !is_declared && names(&table.keys).any(|key| key == column);
+    if is_appended_key { "+" } else { "" }
+}
+
+/// Returns the end of a term in `order by` or `create index`.
+pub(super) fn direction(descends: bool) -> &'static str {
+    if descends { " desc" } else { "" }
+}
+
+/// Returns the list for `create index` in the file.
+fn index_terms(table: &Table, declared: &[String]) -> String {
+    let term = |(name, descends): (&str, bool)| {
+        let sign = sign_in_index(table, declared, name);
+        // An index does not take the collation of an expression from its column.
+        let is_name = table.keys.iter().any(|(key, column_type)| key == name && *column_type == ColumnType::Name);
+        let collation = if is_name { format!(" collate {NAME_COLLATION}") } else { String::new() };
+        format!(r#"{sign}"{name}"{collation}{}"#, direction(descends))
+    };
+    Vec::from_iter(table.order_of(declared).map(term)).join(", ")
 }
 
 impl Database {
@@ -134,10 +155,10 @@ impl Database {
         indexes.collect()
     }
 
-    fn columns_of_index(&self, index: &str) -> rusqlite::Result<Vec<String>> {
+    fn column_count_of(&self, index: &str) -> rusqlite::Result<usize> {
         let mut statement = self.connection.prepare(&format!(r#"pragma main.index_info("{index}")"#))?;
-        let columns = statement.query_map([], |row| row.get("name"))?;
-        columns.collect()
+        let columns: rusqlite::Result<Vec<i64>> = statement.query_map([], |row| row.get(0))?.collect();
+        Ok(columns?.len())
     }
 
     fn set_indexes(&self, table: &Table) -> Result<(), TableFault> {
@@ -145,13 +166,13 @@ impl Database {
         for index in self.indexes_of(table)? {
             let declared = table.indexes.iter().find(|columns| index_name(table, columns) == index);
             // An earlier release has given the same name to an index without the keys.
-            if declared.map(|columns| stored_columns(table, columns)) != Some(self.columns_of_index(&index)?) {
+            if declared.map(|columns| table.order_of(columns).count()) != Some(self.column_count_of(&index)?) {
                 self.connection.execute_batch(&format!(r#"drop index "{index}""#))?;
             }
         }
         for columns in &table.indexes {
             let index = index_name(table, columns);
-            let columns = ordering(table.order_of(columns));
+            let columns = index_terms(table, columns);
             self.connection
                 .execute_batch(&format!(r#"create index if not exists "{index}" on "_{name}" ({columns})"#))?;
         }

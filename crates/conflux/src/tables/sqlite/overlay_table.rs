@@ -13,7 +13,7 @@ use rusqlite::{CachedStatement, params_from_iter};
 use crate::tables::results::TableFault;
 use crate::tables::schema::Integers;
 use crate::tables::sqlite::database::Database;
-use crate::tables::sqlite::layout::{definitions, listed, names, ordering};
+use crate::tables::sqlite::layout::{definitions, direction, listed, names};
 use crate::tables::sqlite::scan_sql::{ScanOutput, ScanShape, hidden_name, overlay_index_name, parameters, rows_name};
 use crate::tables::sqlite::values::{self, ROOM_DEFINITION, plain_definition};
 
@@ -67,7 +67,8 @@ impl OverlayTable {
         );
         for (position, columns) in table.indexes.iter().enumerate() {
             let index = overlay_index_name(table, Some(position));
-            sql += &format!("create index overlay.{index} on {rows} ({});", ordering(table.order_of(columns)));
+            let terms = table.order_of(columns).map(|(name, descends)| format!(r#""{name}"{}"#, direction(descends)));
+            sql += &format!("create index overlay.{index} on {rows} ({});", Vec::from_iter(terms).join(", "));
         }
         database.connection.execute_batch(&sql)?;
 

@@ -9,7 +9,7 @@ use rusqlite::types::Value as SqlValue;
 use serde_json::Value;
 
 use crate::tables::results::TableFault;
-use crate::tables::sqlite::layout::{all_columns, index_name, names, ordering, unique_index_name};
+use crate::tables::sqlite::layout::{direction, index_name, names, sign_in_index, unique_index_name};
 use crate::tables::sqlite::values;
 
 /// Returns the name of the overlay's rows of a table. No declared name has a space.
@@ -68,46 +68,56 @@ impl ScanShape {
         let (equal, following) = order.split_at(self.equalities);
         let mut comparisons = Vec::from_iter(equal.iter().map(|(column, _)| (*column, "is")));
         comparisons.extend(self.bounds.into_iter().flatten().map(|operator| (following[0].0, operator)));
-        let numbered = comparisons.iter().zip(1..);
-        let terms = numbered.map(|((column, operator), number)| format!(r#" and "{column}" {operator} ?{number}"#));
-        let conditions = format!("1{}", String::from_iter(terms));
         let limit = format!("limit ?{}", comparisons.len() + 1);
+
+        let in_copy = |column: &str| format!(r#"{}stored."{column}""#, sign_in_index(table, declared, column));
+        let in_overlay = |column: &str| format!(r#""{column}""#);
+        let conditions = |term: ColumnTerm<'_>| {
+            let numbered = comparisons.iter().zip(1..);
+            let terms = numbered.map(|((column, operator), nth)| format!(" and {} {operator} ?{nth}", term(column)));
+            format!("1{}", String::from_iter(terms))
+        };
+        let select = |term: ColumnTerm<'_>, source: &str| {
+            let columns = match self.output {
+                ScanOutput::Rows => Vec::from_iter(table.column_names().map(term)).join(", "),
+                ScanOutput::Count => "1".to_owned(),
+            };
+            format!("select {columns} from {source} where {}", conditions(term))
+        };
 
         let stored_index = if declared.is_empty() { unique_index_name(table) } else { index_name(table, declared) };
         let mut copy = format!(r#"main."_{}" as stored indexed by "{stored_index}""#, table.name);
         if bugs::is(Bug::LimitBeforeHiding) {
-            copy = format!("(select * from {copy} where {conditions} {limit}) as stored");
+            copy = format!("(select * from {copy} where {} {limit}) as stored", conditions(&in_copy));
         }
         let overlay = format!("overlay.{} indexed by {}", rows_name(table), overlay_index_name(table, self.index));
-        let is_visible = is_visible(table);
-        let both = |columns: &str| {
-            format!(
-                "select {columns} from {copy} where {conditions} and {is_visible} \
-                 union all select {columns} from {overlay} where {conditions}"
-            )
-        };
+        let visible = format!("{} and {}", select(&in_copy, &copy), is_visible(table, &in_copy));
+        let both = format!("{visible} union all {}", select(&in_overlay, &overlay));
         match self.output {
-            ScanOutput::Count => format!("select count(*) from ({} {limit})", both("1")),
-            ScanOutput::Rows => format!("{} {} {limit}", both(&all_columns(table)), self.order_by(table, following)),
+            ScanOutput::Rows => format!("{both} {} {limit}", self.order_by(table, following)),
+            ScanOutput::Count => format!("select count(*) from ({both} {limit})"),
         }
     }
 
     /// Returns the clause that sorts by the columns after the equalities. Both indexes have that order, so SQLite only merges.
     fn order_by(self, table: &Table, following: &[(&str, bool)]) -> String {
-        let mut columns = following.to_vec();
-        if bugs::is(Bug::OrderLacksKeys) {
-            columns.retain(|(column, _)| names(&table.keys).all(|key| key != column));
+        let mut terms = Vec::new();
+        for &(column, descends) in following {
+            if bugs::is(Bug::OrderLacksKeys) && names(&table.keys).any(|key| key == column) {
+                continue;
+            }
+            let position = table.column_names().position(|name| name == column).expect("the index was checked");
+            terms.push(format!("{}{}", position + 1, direction(descends != self.is_reversed)));
         }
-        if columns.is_empty() {
-            return String::new();
-        }
-        let directed = columns.into_iter().map(|(column, descends)| (column, descends != self.is_reversed));
-        format!("order by {}", ordering(directed))
+        if terms.is_empty() { String::new() } else { format!("order by {}", terms.join(", ")) }
     }
 }
 
-/// Returns the condition that no prefix hides the row `stored`. Most rooms have no prefix, and need only one search.
-fn is_visible(table: &Table) -> String {
+/// Returns the expression by which a statement reads a column from an index.
+type ColumnTerm<'a> = &'a dyn Fn(&str) -> String;
+
+/// Returns the condition that no prefix hides a row of the copy. Most rooms have no prefix, and need only one search.
+fn is_visible(table: &Table, in_copy: ColumnTerm<'_>) -> String {
     let has_prefix = |more: &str| {
         format!("exists (select 1 from overlay.{} as hidden where hidden.room = stored.room{more})", hidden_name(table))
     };
@@ -115,7 +125,7 @@ fn is_visible(table: &Table) -> String {
         return format!("not {}", has_prefix(""));
     }
     let of_length = |length: usize| {
-        let keys = names(&table.keys[..length]).map(|key| format!(r#" and hidden."{key}" = stored."{key}""#));
+        let keys = names(&table.keys[..length]).map(|key| format!(r#" and hidden."{key}" = {}"#, in_copy(key)));
         has_prefix(&format!(" and hidden._length = {length}{}", String::from_iter(keys)))
     };
     let of_any_length = Vec::from_iter((0..=table.keys.len()).map(of_length)).join(" or ");
