@@ -195,13 +195,25 @@ pub(super) enum TableMistake {
     /// An index lists a column that the table lacks.
     #[error("an index names {column:?}, which is not a column")]
     UnknownIndexColumn { column: String },
+    /// An entry of `unique` lists no column.
+    #[error("an entry of `unique` needs at least one column")]
+    EmptyUnique,
+    /// An entry of `unique` lists a column that the table lacks, or gives it a direction.
+    #[error("`unique` names {column:?}, which is not a column: give only the names of declared columns")]
+    UnknownUniqueColumn { column: String },
+    /// Equal values of JSON can have different texts.
+    #[error("the column {column:?} has the type json, so it cannot be unique: declare it with another type")]
+    UniqueJson { column: String },
+    /// Only the calls of a container with rooms make lookups.
+    #[error("`unique` needs a container with rooms: check the value in the method instead")]
+    UniqueWithoutRooms,
     /// A searched column is not a field with text.
     #[error("{column:?} cannot be searched: declare it as a column of the type text")]
     NotSearchable { column: String },
 }
 
 /// Checks what SQLite cannot check, and that a declaration is safe to write into SQL.
-pub(super) fn check_table(table: &Table) -> Result<(), TableMistake> {
+pub(super) fn check_table(table: &Table, has_rooms: bool) -> Result<(), TableMistake> {
     let columns = || table.keys.iter().chain(&table.fields);
     let type_of = |name: &str| columns().find(|(known, _)| known == name).map(|(_, column_type)| *column_type);
     if !is_name(&table.name) {
@@ -224,6 +236,20 @@ pub(super) fn check_table(table: &Table) -> Result<(), TableMistake> {
     let holds_keys = |column_type| matches!(column_type, ColumnType::Text | ColumnType::Name | ColumnType::Integer);
     if let Some((name, _)) = table.keys.iter().find(|(_, it)| !holds_keys(*it)) {
         return Err(TableMistake::KeyType { column: name.clone() });
+    }
+    // Each entry also has an index, whose error would name the wrong option.
+    if table.unique.iter().any(|unique| unique.columns.is_empty()) {
+        return Err(TableMistake::EmptyUnique);
+    }
+    for column in table.unique.iter().flat_map(|unique| &unique.columns).filter(|column| *column != "room") {
+        match type_of(column) {
+            None => return Err(TableMistake::UnknownUniqueColumn { column: column.clone() }),
+            Some(ColumnType::Json) => return Err(TableMistake::UniqueJson { column: column.clone() }),
+            Some(_) => {}
+        }
+    }
+    if !has_rooms && !table.unique.is_empty() {
+        return Err(TableMistake::UniqueWithoutRooms);
     }
     if table.indexes.iter().any(Vec::is_empty) {
         return Err(TableMistake::EmptyIndex);

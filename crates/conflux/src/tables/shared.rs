@@ -471,10 +471,11 @@ impl Tables {
         let tables = tables.iter().enumerate().map(|(nth, table)| {
             let columns =
                 table.keys.iter().chain(&table.fields).map(|(name, it)| json!({"name": name, "type": it.name()}));
+            let unique = table.unique.iter().map(|it| json!({"columns": it.columns, "message": it.message}));
             json!({
                 "name": table.name, "kind": table.kind.as_deref(), "from": table.path.join("."),
                 "columns": Value::from_iter(columns), "indexes": table.indexes, "search": table.searched,
-                "building": copy.building >> nth & 1 == 1,
+                "unique": Value::from_iter(unique), "building": copy.building >> nth & 1 == 1,
             })
         });
         let selects = selects.iter().flat_map(|(kind, selects)| selects.iter().map(move |select| (kind, select)));

@@ -63,7 +63,7 @@ impl Database {
         }
         let (tables, stamps) = tables.into_iter().unzip();
         let mut schema = Schema { tables, stamps, ..Schema::default() };
-        check_tables(&schema.tables)?;
+        check_tables(&schema.tables, has_rooms)?;
 
         let mut database = Database::open(None, (0, 0))?;
         database.lay_out(&schema, |_, _| false)?;
@@ -228,13 +228,13 @@ impl Database {
     }
 }
 
-fn check_tables(tables: &[Table]) -> Result<(), DeclarationError> {
+fn check_tables(tables: &[Table], has_rooms: bool) -> Result<(), DeclarationError> {
     if tables.len() > TABLES_MAX {
         return Err(DeclarationError::TooManyTables { count: tables.len() });
     }
     for (nth, table) in tables.iter().enumerate() {
         let name = &table.name;
-        check_table(table).map_err(|source| DeclarationError::Table { name: name.clone(), source })?;
+        check_table(table, has_rooms).map_err(|source| DeclarationError::Table { name: name.clone(), source })?;
         if tables[..nth].iter().any(|other| other.name.eq_ignore_ascii_case(name)) {
             return Err(DeclarationError::DuplicateTable { name: name.clone() });
         }
