@@ -37,6 +37,12 @@ impl ChangeLog {
         self.entries.range(self.count_until(index)..).map(|(_, room)| room)
     }
 
+    /// Returns a copy of the entries after `index`.
+    pub(super) fn part_after(&self, index: Index) -> ChangeLog {
+        let entries = self.entries.range(self.count_until(index)..).cloned().collect();
+        ChangeLog { since: self.since.max(index), entries }
+    }
+
     pub(super) fn forget_until(&mut self, index: Index) {
         self.entries.drain(..self.count_until(index));
         self.since = self.since.max(index);

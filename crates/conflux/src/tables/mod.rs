@@ -12,7 +12,9 @@ mod claim;
 mod condition;
 mod conversion;
 mod copy;
+mod copy_reader;
 mod declaration_error;
+mod finder;
 mod followed;
 mod format_level;
 mod locking;
@@ -22,6 +24,7 @@ mod open_selects;
 mod overlay;
 mod overruns;
 mod parameters;
+mod pin;
 mod preparation;
 mod preparer;
 mod reads;
@@ -39,6 +42,7 @@ mod sqlite;
 #[cfg(not(feature = "tables"))]
 #[path = "sqlite_missing.rs"]
 mod sqlite;
+mod table_clock;
 mod value_reader;
 
 pub use conflux_core::tables::*;
@@ -47,6 +51,8 @@ pub(crate) use bounds::ScanPosition;
 pub(crate) use claim::{Claim, Duplicate, ValueDigest, value_text};
 pub(crate) use conversion::{common_tables, keeps_state, kept_tables, needs_preparation};
 pub(crate) use copy::{Pass, Selected, TableChanges};
+pub(crate) use copy_reader::CopyReader;
+pub(crate) use finder::keeper::ForkTables;
 pub(crate) use followed::FollowedPages;
 pub(crate) use format_level::{NewDeclaration, admits_previous_release, check_format_level};
 pub(crate) use moment::{AppliedUpgrade, Capture, PreviewError, TablesOrigin, Versions};
@@ -69,4 +75,5 @@ pub use shared::{Reading, SqlLane, Tables};
 pub(crate) use source::{RowSource, UntriedRooms, conversion_stamp};
 #[cfg(feature = "tables")]
 pub use sqlite::fuzz_search;
+pub(crate) use table_clock::{TableClock, WaitState};
 pub(crate) use value_reader::ValueReader;

@@ -58,6 +58,16 @@ pub(super) struct RoomsAt {
 /// Returns all rows of a room that is not awake. It has none unless it sleeps.
 pub(super) type AbsentRows<'a> = &'a dyn Fn(&RoomName, &Table) -> Result<Vec<Replacement>, FindRowsError>;
 
+/// The beginning of one run of a batch.
+pub(super) struct RunStart<'a> {
+    /// Each run has another one, also if the leader has discarded the one before it.
+    pub(super) number: u64,
+    pub(super) state: &'a RoomsAt,
+    /// It reaches the index of `state`.
+    pub(super) log: &'a ChangeLog,
+    pub(super) absent_rows: AbsentRows<'a>,
+}
+
 /// The rows under an overlay.
 #[derive(Clone)]
 pub(super) struct Base {
@@ -70,7 +80,7 @@ pub(super) struct Base {
 /// Each method takes the database to which the overlay is attached.
 pub(super) struct Overlay {
     base: Base,
-    /// The tables that lookups have used, by their position in the schema.
+    /// The tables that have been needed, by their position in the schema.
     tables: BTreeMap<usize, FollowingTable>,
 }
 
@@ -97,7 +107,7 @@ impl Overlay {
         Ok(())
     }
 
-    /// Returns the names of the tables that lookups have used.
+    /// Returns the names of the tables that calls have searched since the base was set.
     pub(super) fn used_tables(&self) -> impl Iterator<Item = &str> {
         self.tables.values().filter(|table| table.progress.is_used).map(|table| table.rows.table().name.as_str())
     }
@@ -124,6 +134,8 @@ struct TableProgress {
     seen: Option<Arc<dyn AwakeRooms>>,
     /// Each room that is not `unsettled` has the rows that it has at this index.
     index: Index,
+    /// The number of the run with whose start the table has caught up.
+    run: Option<u64>,
     /// The rooms that have the rows of a call's state, which the leader may have discarded.
     unsettled: BTreeSet<RoomName>,
     /// Whether the table has exceeded [`OVERLAY_ROWS_MAX`]. Finding that out again would take long.
@@ -137,6 +149,7 @@ impl TableProgress {
         TableProgress {
             seen: base.map(|base| base.rooms.clone()),
             index: base.map_or(Index(0), |base| base.index),
+            run: None,
             unsettled: BTreeSet::new(),
             is_full: false,
             is_used: false,
@@ -156,13 +169,28 @@ pub(super) struct FollowingTable {
 }
 
 impl FollowingTable {
-    /// Returns the index after which [`catch_up`](Self::catch_up) needs the log.
-    pub(super) fn index(&self) -> Index {
-        self.progress.index
+    /// Brings the rows to the state of a call of `run`.
+    pub(super) fn follow_call(
+        &mut self,
+        database: &Database,
+        run: &RunStart<'_>,
+        rooms: &Arc<dyn AwakeRooms>,
+    ) -> Result<(), OverlayError> {
+        self.progress.is_used = true;
+        if self.progress.run != Some(run.number) {
+            self.catch_up(database, run.state, run.log, Some(run.absent_rows))?;
+            self.progress.run = Some(run.number);
+        } else if bugs::is(Bug::LookupMissesOwnBatch) {
+            return Ok(());
+        }
+        if bugs::is(Bug::NoOverlay) {
+            return Ok(self.rows.clear(database)?);
+        }
+        self.follow(database, rooms)
     }
 
     /// Brings the rows to the state at the `start` of a run. Without `absent_rows`, the changed rooms that are not awake are
-    /// left for the next time, and no lookup may run until then.
+    /// left for the first [call](Self::follow_call).
     pub(super) fn catch_up(
         &mut self,
         database: &Database,
@@ -170,9 +198,8 @@ impl FollowingTable {
         log: &ChangeLog,
         absent_rows: Option<AbsentRows<'_>>,
     ) -> Result<(), OverlayError> {
-        self.progress.is_used |= absent_rows.is_some();
-        let is_in_log = log.since() <= self.index() || bugs::is(Bug::PinOfEarlierCode);
-        if self.progress.is_full || !is_in_log || start.index < self.index() {
+        let is_in_log = log.since() <= self.progress.index || bugs::is(Bug::PinOfEarlierCode);
+        if self.progress.is_full || !is_in_log || start.index < self.progress.index {
             return Err(OverlayError::Behind);
         }
         let table = self.rows.table();

@@ -1,6 +1,7 @@
 //! The handle through which the parts of a node share its tables.
 
 mod duplicates;
+mod pinning;
 mod scanning;
 
 use std::any::Any;
@@ -20,6 +21,7 @@ use crate::tables::copy::{Copy, Pass, Selected, TableChanges};
 use crate::tables::followed::FollowedPages;
 use crate::tables::locking::lock;
 use crate::tables::moment::{TablesOrigin, Versions};
+use crate::tables::pin::PinSlot;
 use crate::tables::preparation::Preparations;
 use crate::tables::results::{BEHIND, SqlError, SqlRows, TableFault, TableFaultKind};
 use crate::tables::run::{SelectLife, SelectRequest};
@@ -66,6 +68,8 @@ pub(crate) struct WriterProgress {
     pub(crate) served: u64,
     /// See [`Versions`].
     pub(crate) serial: u64,
+    /// The index of the state that the last pass has written.
+    pub(super) index: Index,
 }
 
 /// The tables of one node.
@@ -103,6 +107,7 @@ pub struct Tables {
     scans: AtomicU64,
     rebuilds: AtomicU64,
     pub(crate) preparations: Preparations,
+    pub(super) pin_slot: PinSlot,
 }
 
 impl Tables {
@@ -130,6 +135,7 @@ impl Tables {
             last_mismatch: Mutex::default(),
             scans: AtomicU64::new(0),
             rebuilds: AtomicU64::new(0),
+            pin_slot: PinSlot::default(),
         }
     }
 
@@ -232,6 +238,11 @@ impl Tables {
         }
 
         let mut now = self.origin.capture(copy.state.as_ref(), &self.pages);
+        let index = now.version.0;
+        // A pass after a replacement of the state may replace the file, too.
+        if copy.state.as_ref().is_some_and(|earlier| earlier.version.1 != now.version.1) {
+            self.pin_slot.release();
+        }
         let pass = panics::caught("the writer of the tables", || {
             self.empty_mismatched(copy)?;
             self.preparations.hand_over(copy, &mut now);
@@ -248,7 +259,7 @@ impl Tables {
                     *condition = Condition::Good;
                 }
                 drop(condition);
-                self.progress.send(WriterProgress { served, serial: copy.versions.serial });
+                self.progress.send(WriterProgress { served, serial: copy.versions.serial, index });
                 pass
             }
             // Damage in a file that was just built is a failure, so that the next attempt waits.
@@ -258,7 +269,7 @@ impl Tables {
             }
             Err(TableFault { message, kind }) => {
                 self.set_condition(Condition::Failing(message));
-                copy.close(path, kind == TableFaultKind::Damage);
+                self.close_copy(copy, kind == TableFaultKind::Damage);
                 Pass::Failed
             }
         }
@@ -269,7 +280,13 @@ impl Tables {
         self.repairs.fetch_add(1, Ordering::Relaxed);
         self.preparations.end();
         self.set_condition(Condition::Repairing(damage));
-        copy.close(self.path.as_deref(), true);
+        self.close_copy(copy, true);
+    }
+
+    /// Closes the database and the pinned copy. With `deletes`, also removes the files.
+    fn close_copy(&self, copy: &mut Copy, deletes: bool) {
+        self.pin_slot.release();
+        copy.close(self.path.as_deref(), deletes);
     }
 
     fn set_condition(&self, condition: Condition) {
@@ -284,7 +301,7 @@ impl Tables {
     /// Deletes the tables, because the running code has none.
     pub(crate) async fn remove(self: &Arc<Self>) {
         if self.is_in_use.load(Ordering::SeqCst) {
-            self.with_copy(|tables, copy| copy.close(tables.path.as_deref(), true)).await;
+            self.with_copy(|tables, copy| tables.close_copy(copy, true)).await;
             self.is_in_use.store(false, Ordering::SeqCst);
             *lock(&self.busy_since) = None;
             *lock(&self.condition) = Condition::Good;
@@ -304,7 +321,7 @@ impl Tables {
             for (lane, readers) in SqlLane::ALL.iter().zip(&self.readers) {
                 permits.push(readers.acquire_many(lane.readers_max()).await);
             }
-            self.with_copy(|_, copy| copy.close(None, false)).await;
+            self.with_copy(|tables, copy| tables.close_copy(copy, false)).await;
         }
     }
 
@@ -402,7 +419,7 @@ impl Tables {
     }
 
     /// Starts a rebuild if a fault is damage. Returns the fault to report to the reader.
-    fn noted(&self, fault: TableFault) -> TableFault {
+    pub(super) fn noted(&self, fault: TableFault) -> TableFault {
         if fault.kind != TableFaultKind::Damage {
             return fault;
         }
@@ -512,6 +529,7 @@ impl Tables {
         *lock(&self.settled) = None;
         lock(&self.busy_since).get_or_insert_with(Instant::now);
         let purged = process::off_task(move || {
+            tables.pin_slot.release();
             let schema = copy.versions.schema.clone();
             let purged = copy.database.as_mut().map_or(Ok(()), |database| database.purge(&schema, before_ms));
             *lock(&tables.busy_since) = None;

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use conflux_core::lookups::AwakeRooms;
 use conflux_core::sleep::{AllRooms, Sleeping, Sweep, converted, state_of};
 use conflux_core::tables::{Replacement, set_room_ids};
 use conflux_core::{Container, Digest, Failure, Index, RoomError, RoomName, Select, Table, panics};
@@ -67,6 +68,9 @@ pub(crate) trait RowSource: Any + Send + Sync {
     fn awake(&self) -> Vec<Room>;
 
     fn is_awake(&self, room: &Room) -> bool;
+
+    /// Returns the rooms that are awake as lookups see them, or `None` if the container makes no lookups.
+    fn awake_rooms(&self) -> Option<Arc<dyn AwakeRooms>>;
 
     fn sleeping(&self) -> &Sleeping;
 
@@ -164,6 +168,10 @@ impl<C: Container> RowSource for AllRooms<C> {
         room.as_ref().is_none_or(|room| AllRooms::is_awake(self, room))
     }
 
+    fn awake_rooms(&self) -> Option<Arc<dyn AwakeRooms>> {
+        C::runtime(&self.container).awake_rooms(&self.state)
+    }
+
     fn sleeping(&self) -> &Sleeping {
         &self.sleeping
     }
@@ -209,6 +217,10 @@ impl<C: Container> RowSource for UntriedRooms<C> {
 
     fn is_awake(&self, room: &Room) -> bool {
         RowSource::is_awake(&self.0, room)
+    }
+
+    fn awake_rooms(&self) -> Option<Arc<dyn AwakeRooms>> {
+        self.0.awake_rooms()
     }
 
     fn sleeping(&self) -> &Sleeping {

@@ -98,6 +98,9 @@ impl Database {
         fn verify_awake(&dyn RowSource) -> Result<(), TableFault>;
         fn compare_rooms(&ScannedState, ScanPosition) -> Result<ComparedRooms, TableFault>;
         fn start_again(&Schema, TableSet) -> Result<(), TableFault>;
+        fn read_again() -> Result<(), TableFault>;
+        fn is_journal_long() -> bool;
+        fn copy_journal() -> ();
         fn attach_overlay() -> Result<(), TableFault>;
         fn taken_claim(&Schema, TableSet, Vec<Claim>, &RoomScope) -> Result<Option<(Claim, Duplicate)>, TableFault>;
         fn first_duplicate(&Schema, TableSet) -> Result<Option<Duplicate>, TableFault>;

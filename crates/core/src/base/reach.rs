@@ -6,6 +6,7 @@
 use std::any::Any;
 use std::cell::RefCell;
 use std::fmt;
+use std::time::Duration;
 
 use crate::base::failure::Failure;
 use crate::base::payload_error::PayloadError;
@@ -170,9 +171,21 @@ pub struct Trial {
     pub seed: MethodSeed,
     /// Why the call must fail.
     pub failure: Option<Failure>,
+    /// Set if the last run has searched a table that was not ready.
+    pub table_wait: Option<TableWait>,
+}
+
+/// The wait of a call for a table. Only the reader that has issued it can interpret it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TableWait {
+    /// The number of the reader's announcements so far. The call may run again after the next one.
+    pub announcements: u64,
+    /// The age of the reader at which the call gives up.
+    pub until: Duration,
 }
 
 thread_local! {
+    static TABLE_WAITS: RefCell<Vec<(usize, TableWait)>> = const { RefCell::new(Vec::new()) };
     static REACHED: RefCell<Option<Vec<(usize, RoomName)>>> = const { RefCell::new(None) };
 }
 
@@ -193,4 +206,14 @@ pub fn collect<T>(work: impl FnOnce() -> T) -> (T, Vec<(usize, RoomName)>) {
 /// fail only for what it finds there.
 pub fn note(nth: usize, room: &RoomName) {
     REACHED.with_borrow_mut(|reached| reached.as_mut().map(|reached| reached.push((nth, room.clone()))));
+}
+
+/// Reports that the call at position `nth` of its batch has searched a table that is not ready.
+pub fn note_table_wait(nth: usize, wait: TableWait) {
+    TABLE_WAITS.with_borrow_mut(|waits| waits.push((nth, wait)));
+}
+
+/// Takes the waits that were [noted](note_table_wait) on this thread.
+pub(crate) fn take_table_waits() -> Vec<(usize, TableWait)> {
+    TABLE_WAITS.take()
 }

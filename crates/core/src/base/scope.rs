@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +32,17 @@ impl RoomScope {
     #[must_use]
     pub fn contains(&self, room: &str) -> bool {
         self.rooms.contains(room) || self.prefixes.iter().any(|prefix| room.starts_with(prefix))
+    }
+
+    /// Returns whether the scope includes some room of a kind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn includes_kind(&self, kind: &str) -> bool {
+        let start = format!("{kind}/");
+        let next_room = self.rooms.range::<str, _>((Bound::Included(start.as_str()), Bound::Unbounded)).next();
+        self.contains(kind)
+            || next_room.is_some_and(|room| room.starts_with(start.as_str()))
+            || self.prefixes().any(|prefix| prefix.starts_with(start.as_str()))
     }
 
     /// Returns whether the scope includes no room.

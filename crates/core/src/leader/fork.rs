@@ -22,7 +22,7 @@ use crate::base::failure::Failure;
 use crate::base::ids::{
     BatchId, CallNumber, Incarnation, NODE_NAME_BYTES_MAX, NodeName, REQUEST_ID_BYTES_MAX, SessionId, SessionKey,
 };
-use crate::base::reach::{self, MethodSeed};
+use crate::base::reach::{self, MethodSeed, TableWait};
 use crate::base::room::RoomName;
 use crate::base::{panics, random};
 use crate::leader::depth_guard::{LEVELS_MAX, Nesting};
@@ -125,7 +125,7 @@ pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
 #[doc(hidden)]
 pub type UserCalls = BTreeMap<(SessionKey, CallNumber), UserCall>;
 
-/// One call of a batch in which some call has reached another room, or is measured.
+/// One call of a batch in which some call has reached another room, waits for a table, or is measured.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Ran {
@@ -139,6 +139,8 @@ pub struct Ran {
     pub changed: Vec<RoomName>,
     /// The size of its room, if the call [is measured](UserCall::is_measured) and has changed that room.
     pub resize: Option<Resize>,
+    /// Set if it has searched a table that was not ready.
+    pub table_wait: Option<TableWait>,
 }
 
 /// The length of a room's JSON before and after a batch.
@@ -384,7 +386,7 @@ impl<C: Container> Fork<C> {
     }
 
     /// Decides the requests, and returns the records of their batch. Changes the state, but not the rest of the store. If a
-    /// call has reached another room or is measured, also describes the calls.
+    /// call has reached another room, waits for a table or is measured, also describes the calls.
     pub(crate) fn records(
         &mut self,
         stamps: Stamps,
@@ -409,8 +411,10 @@ impl<C: Container> Fork<C> {
                     records.truncate(*first);
                 }
                 decide(&mut records, &open, decisions);
-                let needs_review = !reached.is_empty() || user_calls.values().any(|user| user.is_measured);
-                if needs_review { self.describe(seed, &records, &open[..count], reached) } else { Vec::new() }
+                let waits = reach::take_table_waits();
+                let is_measured = user_calls.values().any(|user| user.is_measured);
+                let needs_review = !reached.is_empty() || !waits.is_empty() || is_measured;
+                if needs_review { self.describe(seed, &records, &open[..count], reached, &waits) } else { Vec::new() }
             };
             ran = at_level(level, || random::scope(seed, key, || reach::with_kept_seeds(seeds, run)));
         }
@@ -420,7 +424,14 @@ impl<C: Container> Fork<C> {
     }
 
     /// Describes the calls whose records are at the positions `open`.
-    fn describe(&self, seed: u64, records: &[Record<C>], open: &[usize], reached: Vec<(usize, RoomName)>) -> Vec<Ran> {
+    fn describe(
+        &self,
+        seed: u64,
+        records: &[Record<C>],
+        open: &[usize],
+        reached: Vec<(usize, RoomName)>,
+        waits: &[(usize, TableWait)],
+    ) -> Vec<Ran> {
         let describe = |(nth, at): (usize, &usize)| {
             let Record::Call { session, number, verdict, .. } = &records[*at] else {
                 unreachable!("only calls are open")
@@ -435,6 +446,7 @@ impl<C: Container> Fork<C> {
                 reached: Vec::new(),
                 changed,
                 resize: None,
+                table_wait: waits.iter().find(|(call, _)| *call == nth).map(|(_, wait)| *wait),
             }
         };
         let mut ran = Vec::from_iter(open.iter().enumerate().map(describe));

@@ -27,6 +27,14 @@ pub struct TrialState<C: Container> {
     sleeping: BTreeSet<RoomName>,
 }
 
+impl<C: Container> TrialState<C> {
+    /// Returns the state with those rooms.
+    #[must_use]
+    pub fn state(&self) -> &Arc<C::State> {
+        &self.state
+    }
+}
+
 /// The result of [`Fork::try_batch`].
 #[doc(hidden)]
 pub enum Tried<C: Container> {
@@ -101,7 +109,7 @@ impl<C: Container> Fork<C> {
 
     /// Like [`batch_of_users`](Self::batch_of_users), for calls that may need other rooms than the state has.
     ///
-    /// If a call has reached another room or is measured, `accepts` gets the working copy as it was before, and all calls that have run.
+    /// If a call has reached another room, waits for a table or is measured, `accepts` gets the working copy as it was before, and all calls that have run.
     ///
     /// With a trial state, the calls also see its sleeping rooms. Those need not be loaded unless a call has an action, so a rejected
     /// call does not write a room to the log. No session or request id expires then. After [`Tried::Needs`], load the rooms and

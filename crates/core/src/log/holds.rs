@@ -145,6 +145,12 @@ impl Holds {
         self.0.iter().find(|hold| hold.import == Some(import))
     }
 
+    /// Returns whether an import holds rooms of a kind. `None` stands for any kind.
+    #[must_use]
+    pub fn is_importing(&self, kind: Option<&str>) -> bool {
+        self.0.iter().any(|hold| hold.import.is_some() && kind.is_none_or(|kind| hold.scope.includes_kind(kind)))
+    }
+
     /// Returns the large rooms whose pieces have all arrived.
     pub fn large_rooms(&self) -> impl Iterator<Item = &Arc<LargeRoom>> {
         self.0.iter().filter_map(|hold| hold.buffer.as_ref()).filter(|room| room.is_complete())
@@ -254,6 +260,25 @@ mod tests {
         assert_eq!(change(Some(2), HoldStep::Release), [None]);
         assert_eq!(change(Some(3), HoldStep::Begin), [None, Some(3)]);
         assert_eq!(change(None, HoldStep::Release), []);
+    }
+
+    #[test]
+    fn only_an_import_of_its_kind_counts_as_importing() {
+        let is_importing = |prefix: Option<&str>, room: Option<&str>, import: Option<Digest>| {
+            let scope = RoomScope::new(prefix.map(str::to_owned), room.map(|room| room.parse().unwrap()));
+            let mut holds = Holds::default();
+            holds.change(&HoldChange { scope, import, step: HoldStep::Begin }, Stamps::default());
+            assert_eq!(holds.is_importing(None), import.is_some());
+            holds.is_importing(Some("user"))
+        };
+        let import = Some(Digest(1));
+        for (prefix, expected) in [("", true), ("us", true), ("user/", true), ("user/a", true), ("users", false)] {
+            assert_eq!(is_importing(Some(prefix), None, import), expected, "{prefix}");
+        }
+        for (room, expected) in [("user", true), ("user/a", true), ("users/a", false), ("shop/a", false)] {
+            assert_eq!(is_importing(None, Some(room), import), expected, "{room}");
+        }
+        assert!(!is_importing(Some("user/"), None, None));
     }
 
     #[test]

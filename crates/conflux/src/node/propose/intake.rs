@@ -263,6 +263,7 @@ impl<C: Container> Intake<C> {
                 may_wait: user.is_some_and(UserCall::may_wait),
                 is_held: self.held_room(store, request).is_some(),
                 is_withdrawn: key_of(request).is_some_and(is_withdrawn),
+                table_delay: None,
             });
         }
         asks

@@ -29,9 +29,6 @@ const LOAD_BYTES_MAX: usize = 1 << 20;
 /// The leader has time to spare once it has received no call for this long. Steps then put no payer into debt.
 const QUIET_TIME: Duration = Duration::from_millis(50);
 
-/// A step whose table cannot answer yet is tried again after this time.
-const TABLE_PAUSE: Duration = Duration::from_millis(50);
-
 impl<C: Container> Term<C> {
     /// Proposes one batch of steps, if a job has work. `received` is the number of calls in the batch that has just run.
     pub(super) async fn run_jobs(&mut self, leadership: &mut Leadership<'_, C>, received: usize) -> Result<(), Stop> {
@@ -210,11 +207,12 @@ impl<C: Container> Term<C> {
                 Some(Objection::Fails(failure)) => Some(failure.clone()),
                 Some(Objection::Held(room)) => Some(format!("it has reached {room:?}, which an operator holds")),
                 // The forecast has the rooms to load, and those whose timers go first.
-                Some(Objection::Absent | Objection::Timer) => None,
-                Some(_) => {
+                Some(Objection::Absent | Objection::Timer | Objection::Outdated) => None,
+                Some(Objection::Table(wait)) => {
                     // A test's clock stands still, so the test would take the waiting leader for an idle one.
                     if leadership.proposer.node.options.test_clock.is_none() {
-                        self.planner.jobs.delay(stride, TABLE_PAUSE, leadership.now());
+                        let pause = leadership.table_clock().retry_pause(*wait);
+                        self.planner.jobs.delay(stride, pause, leadership.now());
                     }
                     None
                 }

@@ -13,11 +13,12 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
 use conflux_core::laps;
 use conflux_core::level::LEADER_LEVEL_MIN;
-use conflux_core::sleep::{BatchAttempt, Ran, Transition, TrialState, Tried};
+use conflux_core::room_access::{changed_rooms, only_moves};
+use conflux_core::sleep::{AllRooms, BatchAttempt, Ran, Transition, TrialState, Tried};
 use conflux_core::time_jumps::{JUMP_DOUBT_MAX, JUMP_MS_MIN};
 use conflux_core::{
     Addendum, Batch, CallNumber, Container, FirstTries, Fork, Halt, Index, RandomKey, Record, Request, Requester,
-    RoomName, SessionId, SessionKey, Stamps, Store, audit,
+    RoomName, SessionId, SessionKey, Stamps, Store, Verdict, audit,
 };
 use futures_core::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
@@ -39,6 +40,7 @@ use crate::node::scheduler::{BATCH_TIME_MAX, Receipt};
 use crate::raft::{Engine, Proposal, Proposed};
 use crate::replica::local::{Local, Precomputed};
 use crate::stop::Stop;
+use crate::tables::{ForkTables, TableClock};
 use crate::wire::kind;
 
 /// Maximum number of calls in a batch. Further calls go into the next one.
@@ -115,6 +117,8 @@ pub(super) struct Leadership<'a, C: Container> {
     pub(super) fork: Fork<C>,
     /// How often the replica's state had been replaced as a whole when `fork` was copied from it.
     resets: u64,
+    /// Answers the lookups of the calls on `fork`. It is `None` if the container has no tables or no rooms.
+    tables: Option<ForkTables>,
     /// When `fork` was created.
     since: Instant,
     /// The time that the cluster served between the last batch and the creation of `fork`.
@@ -168,6 +172,10 @@ impl<'a, C: Container> Leadership<'a, C> {
         let since = Instant::now();
         let idle = proposer.node.published.clock().read(since).saturating_sub(store.stamps().elapsed);
         let idle = if bugs::is(Bug::IdleTimeLost) { Duration::ZERO } else { idle };
+        let container = store.container();
+        let has_lookups = container.rooms().is_some() && !container.tables().is_empty();
+        let tables =
+            has_lookups.then(|| ForkTables::new(proposer.node.tables.clone(), resets, proposer.node.wake.clone()));
         Leadership {
             proposer,
             local,
@@ -175,6 +183,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             log,
             fork: Fork::new(store, term, proposer.node.me().incarnation, proposer.node.options.retention),
             resets,
+            tables,
             since,
             idle,
             first_level: LEADER_LEVEL_MIN,
@@ -195,6 +204,10 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     pub(super) fn store(&self) -> &Store<C> {
         self.fork.store()
+    }
+
+    pub(super) fn table_clock(&self) -> TableClock {
+        self.tables.as_ref().map(ForkTables::clock).unwrap_or_default()
     }
 
     /// Lets the fork drop the changes that the replica has flushed. Returns whether there was a flush.
@@ -316,6 +329,11 @@ impl<'a, C: Container> Leadership<'a, C> {
         // A batch ends early only so that other rooms get their turn.
         let time_max = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
         let stopwatch = is_timed.then(StallStopwatch::start);
+        let lent = self.tables.as_ref().map(|tables| {
+            let store = self.fork.store();
+            let state = trial_state.as_ref().map_or(store.state(), TrialState::state).clone();
+            (tables, AllRooms { state, ..store.all_rooms() }, store.holds().clone())
+        });
         let run = proposer.deciding.run(&container, || {
             if proposer.node.options.audit {
                 add_audit(&*container, &mut requests, user_calls);
@@ -324,14 +342,22 @@ impl<'a, C: Container> Leadership<'a, C> {
                 let trial = trial_state;
                 let attempt = BatchAttempt { counter, stamps, seed, compare, requests, first_tries, user_calls, trial };
                 let accepts = |fork: &Fork<C>, ran: &[Ran]| accepts(fork.store(), ran);
-                let tried = self.fork.try_batch(attempt, accepts);
-                (tried, laps::take_lines())
+                let try_batch = || self.fork.try_batch(attempt, accepts);
+                let (tried, searched_for) = match lent {
+                    Some((tables, start, holds)) => {
+                        let index = start.index;
+                        tables.lend(Box::new(start), index, holds, try_batch)
+                    }
+                    None => (try_batch(), Duration::ZERO),
+                };
+                (tried, searched_for, laps::take_lines())
             };
             if is_timed { timing::timed(time_max, decide) } else { (decide(), Vec::new()) }
         });
-        run.map(|((tried, lines), laps), took| {
+        run.map(|((tried, searched_for, lines), laps), took| {
             let stalled = match stopwatch {
-                Some(stopwatch) if took > BATCH_TIME_MAX => stopwatch.stalled(),
+                // A lookup's wait for the disk looks like a stall, but its call has caused it.
+                Some(stopwatch) if took > BATCH_TIME_MAX => stopwatch.stalled().saturating_sub(searched_for),
                 _ => Duration::ZERO,
             };
             Ok(DecidedBatch { tried: tried?, times: BatchTimes { took, stalled, laps }, lines })
@@ -432,6 +458,7 @@ impl<'a, C: Container> Leadership<'a, C> {
     ) -> Result<(), Stop> {
         let meters = self.proposer.meters.clone();
         let bytes = Bytes::from(batch.encode()?);
+        self.note_changes(&batch);
         // The replica can take the state that the fork has made, instead of reducing the actions again. It must have that
         // state before the batch can be committed.
         if let Some(state) = self.fork.made() {
@@ -454,6 +481,17 @@ impl<'a, C: Container> Leadership<'a, C> {
             proposed
         }));
         Ok(())
+    }
+
+    /// Tells the lookups which rooms a batch has changed. The fork has applied that batch last.
+    fn note_changes(&self, batch: &Batch<C>) {
+        let Some(tables) = &self.tables else { return };
+        let Some(rooms) = self.store().container().rooms() else { return };
+        let actions = batch.records.iter().filter_map(|record| match record {
+            Record::Call { verdict: Verdict::Action(action), .. } if !only_moves(rooms, &**action) => Some(&**action),
+            _ => None,
+        });
+        tables.note_batch(self.store().index(), actions.flat_map(|action| changed_rooms(rooms, action)));
     }
 
     /// Records that `in_flight` has yielded the result of its oldest batch, and returns how long that batch took.
@@ -553,7 +591,7 @@ impl<C: Container> Leadership<'_, C> {
     /// A deliberate bug for testing the simulator: answers local calls that were rejected or had nothing to do, before
     /// their batch is committed.
     fn answer_early(&self, batch: &Batch<C>) {
-        use conflux_core::{Outcome, Verdict};
+        use conflux_core::Outcome;
         let mut index = batch.header.base;
         for record in batch.records.iter() {
             let Record::Call { session, number, verdict, .. } = record else { continue };

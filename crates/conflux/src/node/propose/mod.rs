@@ -16,7 +16,8 @@
 //! 3. `transitions` loads the room if it may have a due timer, or once step 5 has shown that the call has an action.
 //!    Other rooms go to sleep to make space.
 //! 4. `own_calls` runs the room's due timer, which the `planner` knows.
-//! 5. `received_calls` runs its method. `trials` discards that run if the method has reached a room that was not ready.
+//! 5. `received_calls` runs its method. `trials` discards that run if the method has reached a room that was not ready,
+//!    or has searched such a table (`table_waits`).
 //! 6. `leadership` proposes the batch to Raft.
 //!
 //! Between batches, `background` does the work that no call waits for, `job_steps` advances the jobs, `upgrading` proposes new
@@ -52,6 +53,7 @@ mod sleep;
 #[cfg(test)]
 mod stories;
 mod sweep;
+mod table_waits;
 mod term;
 mod timer_budget;
 mod timing;

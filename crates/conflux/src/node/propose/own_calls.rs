@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use conflux_core::reach::TableWait;
 use conflux_core::{
     CallNumber, Container, Found, Outcome, Payload, Request, Requester, RoomName, SessionId, SessionKey, Stamps,
     UserCall,
 };
 
 use crate::node::propose::leadership::Leadership;
-use crate::node::propose::plan::{Now, OwnCallJob};
+use crate::node::propose::plan::{Now, OwnCallJob, PauseCause};
 use crate::node::propose::planner::{Admission, OwnCall, Room};
 use crate::node::propose::sleep::is_disk_full;
 use crate::node::propose::term::{BatchRun, Term};
@@ -115,6 +116,7 @@ impl<C: Container> Term<C> {
             None => BTreeSet::from([None]),
         };
         let mut hurried_for = Duration::ZERO;
+        self.trials.table_waits.release(|| leadership.table_clock());
         // A timer's action may set another timer that is due already, so this takes rounds.
         for round in 0.. {
             if leadership.fork.is_damaged() {
@@ -142,6 +144,7 @@ impl<C: Container> Term<C> {
             let admit = |room: &Room| match room {
                 None => Admission::AtMost(usize::MAX),
                 Some(room) if self.trials.awaited.contains_key(room) => Admission::NotYet,
+                Some(room) if self.trials.table_waits.has_own(room) => Admission::NotYet,
                 Some(room) => match hold(room) {
                     Some(hold) => Admission::Held(hold),
                     None => Admission::AtMost(self.scheduler.allowance(room, others_wait, now.instant)),
@@ -190,7 +193,7 @@ impl<C: Container> Term<C> {
     }
 
     /// Returns the rooms whose timers must run now, because other calls wait for them. A timer that itself waits for sleeping
-    /// rooms is left out, and is marked so that its room's calls wait, too.
+    /// rooms or a table is left out, and is marked so that its room's calls wait, too.
     fn urgent_timers<'a>(
         &mut self,
         rooms: impl Iterator<Item = &'a Room>,
@@ -204,6 +207,9 @@ impl<C: Container> Term<C> {
             }
             if let Some(hold) = firm_hold(&self.scheduler, room) {
                 self.planner.hold(room, hold, now);
+                continue;
+            }
+            if room.as_ref().is_some_and(|room| self.trials.table_waits.add_timer(room)) {
                 continue;
             }
             match room.as_ref().and_then(|room| self.trials.awaited.get_mut(room)) {
@@ -252,12 +258,16 @@ impl<C: Container> Term<C> {
 
             // The run was discarded, or the container has ended the batch before this call. Unless the call runs again at
             // once, the planner offers it again later.
+            let table_wait = user.as_ref().and_then(|user| user.trial.as_ref()?.table_wait);
             if let Some((room, mut user)) = call.room.as_ref().zip(user) {
                 self.trials.park(room, &call.method, &mut user, leadership.proposer.node.now());
             }
             match reviewed {
                 Some(Reviewed { objection: Some(Objection::Held(held)), .. }) => {
-                    self.planner.await_release(&call.room, held, leadership.now());
+                    self.planner.pause(&call.room, PauseCause::Held(held.clone()), leadership.now());
+                }
+                Some(Reviewed { objection: Some(Objection::Table(wait)), .. }) => {
+                    self.await_table(leadership, &call, table_wait.unwrap_or(*wait));
                 }
                 Some(Reviewed { ran, objection: Some(objection) }) if objection.is_early() => {
                     self.await_rooms(leadership, &call, &ran.reached);
@@ -345,6 +355,17 @@ impl<C: Container> Term<C> {
             requests.push(Request::Call { session, number, floor, chosen: None, audit: None, method: method.clone() });
         }
         requests
+    }
+
+    /// Lets one of the leader's own calls wait until a table is ready. Once that takes long, the calls of its room no longer wait
+    /// behind it.
+    fn await_table(&mut self, leadership: &Leadership<'_, C>, call: &OwnCall<C::Method>, wait: TableWait) {
+        match &call.room {
+            Some(room) if !leadership.table_clock().is_late(wait) => {
+                self.trials.table_waits.add_own(room, wait, matches!(call.job, OwnCallJob::Timer(_)));
+            }
+            _ => self.planner.pause(&call.room, PauseCause::Table, leadership.now()),
+        }
     }
 
     /// Lets one of the leader's own calls wait until the rooms that it has `reached` are ready.

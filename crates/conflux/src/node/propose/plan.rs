@@ -73,6 +73,14 @@ pub(super) enum OwnCallJob {
     Step,
 }
 
+/// The reason why one of the leader's own calls cannot run for now.
+pub(super) enum PauseCause {
+    /// It has reached this room, which an operator holds.
+    Held(RoomName),
+    /// It has searched a table that is not ready.
+    Table,
+}
+
 /// A kind of call that is repeated until it changes the state, with its rate limit and backoff.
 #[derive(Default)]
 pub(super) struct Repeated {
@@ -123,8 +131,8 @@ pub(super) struct Plan<M> {
     followers: i32,
     /// Set while the room's calls wait for their payer.
     pub(super) hold: Option<Hold>,
-    /// The room of an operator's hold, if that is the reason for `hold`.
-    pub(super) awaited_release: Option<RoomName>,
+    /// The reason for `hold`, unless that is the payer.
+    pub(super) pause_cause: Option<PauseCause>,
     pub(super) effects: OpenEffects<M>,
     pub(super) presence: Option<Presence<M>>,
     /// The users who are present, and whom the state has not recorded yet.
@@ -154,7 +162,7 @@ impl<M: Payload + Clone> Plan<M> {
             timer: Repeated::default(),
             followers: 0,
             hold: None,
-            awaited_release: None,
+            pause_cause: None,
             effects,
             presence: None,
             arrived: Vec::new(),
@@ -281,11 +289,13 @@ impl<M: Payload + Clone> Plan<M> {
         outlook.awaits_elapsed |= !self.effects.is_empty();
 
         self.hold.take_if(|hold| hold.until <= now.instant);
-        self.awaited_release.take_if(|_| self.hold.is_none());
-        if let Some(held) = &self.awaited_release {
-            let problem =
-                format!("its timers and effects wait, because one has reached {held:?}, which an operator holds");
-            outlook.problem.get_or_insert(problem);
+        self.pause_cause.take_if(|_| self.hold.is_none());
+        if let Some(cause) = &self.pause_cause {
+            let why = match cause {
+                PauseCause::Held(held) => format!("has reached {held:?}, which an operator holds"),
+                PauseCause::Table => "has searched a table that is being built or imported".to_owned(),
+            };
+            outlook.problem.get_or_insert(format!("its timers and effects wait, because one {why}"));
         }
         if let Some(Hold { until, .. }) = self.hold
             && let Some(at) = outlook.at

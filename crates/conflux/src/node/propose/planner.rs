@@ -20,7 +20,7 @@ use crate::node::presence::Attendance;
 use crate::node::propose::job_board::JobBoard;
 use crate::node::propose::job_plans::JobPlans;
 use crate::node::propose::open_effects::{NewEffect, OpenEffects};
-use crate::node::propose::plan::{Now, Outlook, OwnCallJob, Plan, Repeated};
+use crate::node::propose::plan::{Now, Outlook, OwnCallJob, PauseCause, Plan, Repeated};
 use crate::node::propose::timer_budget::{Try, key};
 use crate::node::propose::timing::{self, HookTimes, SlowHooks};
 use crate::node::scheduler::{BATCH_TIME_MAX, Hold};
@@ -33,7 +33,7 @@ const BACKGROUND_ROOMS: usize = 128;
 /// Quicker hooks cost nothing, because each run follows a change, which has had its payer.
 const HOOKS_FREE_TIME: Duration = Duration::from_millis(4);
 
-/// A call of the leader that has reached a held room is tried again after this time.
+/// A call of the leader that has reached a held room, or has waited long for a table, is tried again after this time.
 const RELEASE_PAUSE: Duration = Duration::from_secs(1);
 
 /// A call that the leader makes by itself.
@@ -529,10 +529,10 @@ impl<M: Payload + Clone> Planner<M> {
         }
     }
 
-    /// Lets the calls of a room wait for a moment, because one of them has reached the room `held`, which an operator holds.
-    pub(super) fn await_release(&mut self, room: &Room, held: &RoomName, now: Now) {
+    /// Lets the calls of a room wait for a moment, because one of them cannot run for now.
+    pub(super) fn pause(&mut self, room: &Room, cause: PauseCause, now: Now) {
         if let Some(plan) = self.plans.get_mut(room) {
-            plan.awaited_release = Some(held.clone());
+            plan.pause_cause = Some(cause);
         }
         self.hold(room, Hold { until: now.instant + RELEASE_PAUSE, is_firm: true }, now);
     }

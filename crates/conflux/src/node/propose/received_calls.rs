@@ -6,7 +6,7 @@
 //! - The calls in sleeping rooms first run as a *trial*, on a copy of the state that has those rooms. If that changes any of
 //!   them, they are loaded, and all calls run again. A rejected call thus writes no room to the log, unless that room
 //!   may have a due timer.
-//! - If a call reaches a room that is not ready, the run is discarded, and all calls return to the scheduler.
+//! - If a call reaches a room or searches a table that is not ready, the run is discarded, and all calls return to the scheduler.
 
 use conflux_core::sleep::{Transition, TrialState, Tried};
 use conflux_core::{Container, Refusal, Request, RoomName, Stamps};
@@ -48,7 +48,7 @@ impl<C: Container> Term<C> {
 
             // Due timers run next. The calls get the same time as they, so that no further timer becomes due in between.
             let Some(stamps) = self.run_own_calls(leadership, &called, calls).await? else { break };
-            let awaits_timer = received.iter().any(|room| !self.trials.before_timer(room).is_empty());
+            let awaits_timer = received.iter().any(|room| self.trials.is_timer_waiting(room));
             if awaits_timer {
                 self.intake.put_back(requests, leadership.proposer.node.now());
                 break;

@@ -16,7 +16,7 @@ use crate::node::propose::planner::{Planner, Room};
 use crate::node::propose::room_sizes::Measuring;
 use crate::node::propose::sleep::{Sleep, is_disk_full};
 use crate::node::propose::timing::{self, CallTimer};
-use crate::node::propose::trials::{CallOrigin, Review, Reviewed, Trials, is_awake, remember};
+use crate::node::propose::trials::{CallOrigin, Objection, Review, Reviewed, Trials, is_awake, remember};
 use crate::node::scheduler::{Facts, Payer, Receipt, Scheduler};
 use crate::stop::Stop;
 
@@ -27,7 +27,7 @@ pub(super) struct Term<C: Container> {
     pub(super) planner: Planner<C::Method>,
     pub(super) sleep: Sleep<C>,
     pub(super) measuring: Measuring,
-    /// Whether a call has reached another room, or was measured. Until then, calls are not copied for a second run.
+    /// Whether a call has reached another room, has waited for a table, or was measured. Until then, calls are not copied for a second run.
     pub(super) has_reached: bool,
     pub(super) changers: Changers,
     /// Until when the steps of jobs compete with received calls.
@@ -128,10 +128,13 @@ impl<C: Container> Term<C> {
             });
         }
 
+        self.trials.table_waits.release(|| leadership.table_clock());
+
         // Usually no limit is near, and the scheduler need not see the calls.
         let rooms_of_effects = self.intake.rooms_of_effects(container);
         let may_skip_calls = !store.holds().all().is_empty() || !self.intake.withdrawn.is_empty();
-        let are_plain = rooms_of_effects.is_empty() && !may_skip_calls && !self.intake.has_waited();
+        let are_plain =
+            rooms_of_effects.is_empty() && !may_skip_calls && !self.intake.has_waited() && !self.has_table_waits();
         if waiting == 0 {
             return self.intake.select_all();
         }
@@ -150,13 +153,25 @@ impl<C: Container> Term<C> {
         facts.has_lost_rooms = self.sleep.failure.is_some() && node.has_lost_rooms();
 
         let absent = self.absent_rooms(store);
-        let asks = self.intake.asks(store, &absent, self.scheduler.has_pauses(), now);
+        let mut asks = self.intake.asks(store, &absent, self.scheduler.has_pauses(), now);
+        if self.trials.table_waits.has_begun {
+            let clock = leadership.table_clock();
+            for ask in &mut asks {
+                ask.table_delay = self.trials.table_waits.delay_of(ask, clock);
+            }
+        }
         let schedule = self.scheduler.schedule(&asks, leadership.batch_calls_max, facts, now);
         // The run of a call in a full room may be discarded, so the calls must be copied.
         self.has_reached |= !schedule.measured.is_empty();
         self.sleep.read_called(&schedule.reads, store, self.scheduler.rooms_mut(), leadership.now());
         let delays = &leadership.proposer.meters.delays;
         self.intake.select(store, schedule, now, |delay| delays.record(&node.me().name, delay, now))
+    }
+
+    /// Returns whether the last run of a waiting call has found a table not ready.
+    fn has_table_waits(&self) -> bool {
+        let mut trials = self.intake.user_calls.values().filter_map(|user| user.trial.as_ref());
+        self.trials.table_waits.has_begun && trials.any(|trial| trial.table_wait.is_some())
     }
 
     /// Returns, for each waiting call, the other rooms that it needs and that are not in the state. The list is empty while no
@@ -190,9 +205,11 @@ impl<C: Container> Term<C> {
         let must_time = has_payers || proposer.node.options.audit;
         let is_timed = self.call_timer.begin(&**leadership.store().container(), &requests, must_time);
 
-        // The fork asks for a review only if a call has reached another room.
+        // The fork asks for a review only if a call has reached another room, or waits for a table.
         let now = leadership.now_with(stamps);
-        let review = Review { scheduler: &self.scheduler, planner: &self.planner, user_calls, loads, origin, now };
+        let table_waits = &self.trials.table_waits;
+        let review =
+            Review { scheduler: &self.scheduler, planner: &self.planner, user_calls, table_waits, loads, origin, now };
         let mut reviewed = Vec::new();
         let accepts = &mut |store: &Store<C>, ran: &[Ran]| {
             reviewed = review.review(store, ran);
@@ -212,6 +229,7 @@ impl<C: Container> Term<C> {
 
         if matches!(decided.tried, Tried::Discarded(_)) {
             for call in &reviewed {
+                self.trials.table_waits.has_begun |= matches!(call.objection, Some(Objection::Table(_)));
                 remember(self.intake.user_calls.entry(call.ran.call).or_default(), call);
             }
             return Ok((decided, reviewed));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
 use conflux_core::payload::digest_foreign;
-use conflux_core::reach::Trial;
+use conflux_core::reach::{TableWait, Trial};
 use conflux_core::sleep::{Ran, Resize, Transition};
 use conflux_core::{Container, Digest, Failure, Payload, RoomName, Store, UserCall};
 use tokio::time::Instant;
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::node::propose::intake::maker_of;
 use crate::node::propose::plan::Now;
 use crate::node::propose::planner::Planner;
+use crate::node::propose::table_waits::TableWaits;
 use crate::node::scheduler::{Maker, Payer, ReadResult, Scheduler};
 use crate::replica::rooms::{room_too_large, too_many_rooms};
 
@@ -44,15 +45,17 @@ pub(super) enum Objection {
     Timer,
     /// The leader has made the call, and it has reached this held room.
     Held(RoomName),
+    /// It has searched a table that is not ready, or has reached a room whose due timer has.
+    Table(TableWait),
     Fails(String),
     /// The leader has made the call for a state that an earlier call of the batch has changed.
     Outdated,
 }
 
 impl Objection {
-    /// Returns whether the call can run once the room that it has reached is ready.
+    /// Returns whether the call can run once a room or a table is ready.
     pub(super) fn is_early(&self) -> bool {
-        matches!(self, Objection::Absent | Objection::Timer | Objection::Held(_))
+        matches!(self, Objection::Absent | Objection::Timer | Objection::Held(_) | Objection::Table(_))
     }
 }
 
@@ -67,6 +70,7 @@ pub(super) struct Review<'a, M> {
     pub(super) scheduler: &'a Scheduler,
     pub(super) planner: &'a Planner<M>,
     pub(super) user_calls: &'a UserCalls,
+    pub(super) table_waits: &'a TableWaits,
     /// The sleeping rooms that the calls have seen, sorted by name.
     pub(super) loads: &'a [(RoomName, Transition)],
     pub(super) origin: CallOrigin<'a>,
@@ -114,6 +118,7 @@ impl<M: Payload + Clone> Review<'_, M> {
                 _ if is_outdated && !bugs::is(Bug::OwnCallAfterChange) => Some(Objection::Outdated),
                 Some(early) if early.is_early() && has_missed_too_often => Some(Objection::Fails(UNSTABLE.into())),
                 Some(objection) => Some(objection),
+                None if call.table_wait.is_some() => call.table_wait.map(Objection::Table),
                 None if is_exact => self.refusal(store, call, user, &mut created).map(Objection::Fails),
                 None => None,
             };
@@ -134,6 +139,9 @@ impl<M: Payload + Clone> Review<'_, M> {
                 CallOrigin::Nodes(_) => Objection::Absent,
                 CallOrigin::Leader(_) => Objection::Held(room.clone()),
             });
+        }
+        if let Some(wait) = self.table_waits.of_timer(room) {
+            return Some(Objection::Table(wait));
         }
         if is_awake(store, room) {
             let is_due = !has_had_timer && self.planner.may_have_due_timer(room, self.now);
@@ -201,16 +209,23 @@ pub(super) fn remember(user: &mut UserCall, reviewed: &Reviewed) {
     let mut misses = user.trial.as_ref().map_or(0, |trial| trial.misses);
     let mut yields = user.trial.as_ref().map_or(0, |trial| trial.yields);
     let mut failure = None;
+    let mut table_wait = None;
     match objection {
         Some(Objection::Absent) => misses += 1,
         Some(Objection::Timer) => {
             misses += 1;
             yields += 1;
         }
+        Some(Objection::Table(wait)) => {
+            // An announcement that has not helped does not extend the call's patience.
+            let earlier = user.trial.as_ref().and_then(|trial| trial.table_wait);
+            table_wait = Some(TableWait { until: earlier.map_or(wait.until, |it| it.until.min(wait.until)), ..*wait });
+        }
         Some(Objection::Fails(message)) => failure = Some(Failure { message: message.clone(), at: None }),
         Some(Objection::Outdated | Objection::Held(_)) | None => {}
     }
-    user.trial = Some(Box::new(Trial { misses, yields, rooms: ran.reached.clone(), seed: ran.seed, failure }));
+    user.trial =
+        Some(Box::new(Trial { misses, yields, rooms: ran.reached.clone(), seed: ran.seed, failure, table_wait }));
 }
 
 /// The rooms for which one of the leader's own calls waits.
@@ -242,6 +257,7 @@ pub(super) struct Trials {
     pub(super) awaited: BTreeMap<RoomName, Awaited>,
     /// The rooms whose due timers go first, because one of the leader's own calls has reached them.
     pub(super) reached: BTreeSet<RoomName>,
+    pub(super) table_waits: TableWaits,
 }
 
 impl Trials {
@@ -290,6 +306,11 @@ impl Trials {
             self.parked_count,
             self.parked.values().flat_map(BTreeMap::values).map(Vec::len).sum::<usize>()
         );
+    }
+
+    /// Returns whether the due timer of `room` waits for other rooms or for a table, and with it the room's calls.
+    pub(super) fn is_timer_waiting(&self, room: &RoomName) -> bool {
+        !self.before_timer(room).is_empty() || self.table_waits.of_timer(room).is_some()
     }
 
     /// Returns the rooms that must be read before the timer of `room` can run.

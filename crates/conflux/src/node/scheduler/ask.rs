@@ -5,6 +5,7 @@ use conflux_core::{RoomName, SessionKey};
 use tokio::time::Instant;
 
 use super::payers::{Maker, MethodUse, Payer};
+use super::schedule::Delay;
 
 /// The facts about one call.
 #[derive(Clone, Copy)]
@@ -34,6 +35,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) is_held: bool,
     /// Whether its node has found that it would not be decided in time.
     pub(crate) is_withdrawn: bool,
+    /// Set while a table is not ready for its lookups, or for those of a timer that must precede it.
+    pub(crate) table_delay: Option<Delay>,
 }
 
 /// The room to which a call is addressed.

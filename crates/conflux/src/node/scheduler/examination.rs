@@ -52,7 +52,7 @@ impl CallFinding {
         match self {
             // These causes may last, so the call returns to its caller even if it keeps an order.
             CallFinding::Delayed(delay) => {
-                !ask.may_wait && !matches!(delay, Delay::Disk | Delay::Hold | Delay::Overload)
+                !ask.may_wait && !matches!(delay, Delay::Disk | Delay::Hold | Delay::Overload | Delay::Table)
             }
             CallFinding::BeginsReads => true,
             _ => false,
@@ -121,6 +121,9 @@ impl<'a> Examination<'_, 'a> {
         }
         if let Some(failure) = ask.trial.and_then(|trial| trial.failure.as_ref()) {
             return CallFinding::Failed(failure.message.clone());
+        }
+        if let Some(delay) = ask.table_delay {
+            return CallFinding::Delayed(delay);
         }
         let Some(room) = ask.room else { return CallFinding::Ready };
         if let Some(finding) = self.examine_absent_rooms(ask) {

@@ -2,7 +2,7 @@
 //!
 //! The log decides the calls of a session strictly by their numbers. A call that stays on the leader therefore keeps all
 //! later calls of its session there, too. If one of those needs to pass it, the call is logged as void instead, and is
-//! sent again under a new number. That costs a commit, so a call that waits for a read, a flush or its payer stays on the
+//! sent again under a new number. That costs a commit, so a call that waits for a read, a table, a flush or its payer stays on the
 //! leader while no call needs to pass it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use super::schedule::{Delay, Ruling, Schedule, WaitAt};
 /// A call waits this long behind one whose room is being read. Most reads end sooner, and passing costs that call a commit.
 pub(crate) const READ_GRACE: Duration = Duration::from_millis(2);
 
-/// A call that waits for a read is reported as delayed only after this time, because every read takes a moment.
+/// A call that waits for a read or a table is reported as delayed only after this time, because both always take a moment.
 const SLOW_READ: Duration = READ_GRACE.saturating_mul(10);
 
 /// The positions of the last calls of one session that would like to pass its delayed calls.
@@ -102,7 +102,7 @@ fn rule(
     let mut runs_a_trial = false;
     for (position, (ask, finding)) in asks.iter().zip(findings).enumerate() {
         if let CallFinding::Delayed(delay) = finding
-            && (delay != Delay::Read || now - ask.since >= SLOW_READ)
+            && (!matches!(delay, Delay::Read | Delay::Lookup) || now - ask.since >= SLOW_READ)
         {
             schedule.delays.push((position, delay));
         }
@@ -148,10 +148,10 @@ fn where_to_wait(ask: &Ask<'_>, position: usize, delay: Delay, passers: Passers,
     };
     match delay {
         // These delays end by themselves, so the leader keeps the call if it can.
-        Delay::Read if may_stay(passers.last_impatient) => WaitAt::Leader,
+        Delay::Read | Delay::Lookup if may_stay(passers.last_impatient) => WaitAt::Leader,
         Delay::Flush | Delay::Payer if may_stay(passers.last) => WaitAt::Leader,
         // These delays may last, so the caller decides whether to try again.
-        Delay::Disk | Delay::Hold | Delay::Overload => WaitAt::Caller,
+        Delay::Disk | Delay::Hold | Delay::Overload | Delay::Table => WaitAt::Caller,
         Delay::Rejections if ask.has_id => WaitAt::Caller,
         // Its node could not send it again without changing the order of its calls.
         _ if !ask.may_wait => WaitAt::Leader,

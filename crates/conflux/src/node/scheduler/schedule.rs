@@ -48,10 +48,14 @@ pub(crate) enum Delay {
     Size,
     Hold,
     Overload,
+    /// The call waits for a table.
+    Lookup,
+    /// The call has waited too long for a table.
+    Table,
 }
 
 impl Delay {
-    pub(crate) const ALL: [Delay; 9] = [
+    pub(crate) const ALL: [Delay; 11] = [
         Delay::Read,
         Delay::Turn,
         Delay::Payer,
@@ -61,6 +65,8 @@ impl Delay {
         Delay::Size,
         Delay::Hold,
         Delay::Overload,
+        Delay::Lookup,
+        Delay::Table,
     ];
 
     /// Returns the label for the metrics.
@@ -75,6 +81,8 @@ impl Delay {
             Delay::Size => "size",
             Delay::Hold => "hold",
             Delay::Overload => "overload",
+            Delay::Lookup => "lookup",
+            Delay::Table => "table",
         }
     }
 
@@ -92,6 +100,10 @@ impl Delay {
             Delay::Disk => "the file of sleeping rooms cannot be read or written: see `conflux status`",
             Delay::Size => "their rooms are full or must be measured first",
             Delay::Overload => "more arrive than the cluster can decide: `conflux status` lists the busiest rooms",
+            Delay::Lookup => "the tables that they search are behind: see `conflux status`",
+            Delay::Table => {
+                "a table that they search is being built, is far behind, or is imported: see `conflux status`"
+            }
             Delay::Hold => "an operator or an import holds their rooms: see `conflux status`",
         }
     }

@@ -52,6 +52,7 @@ fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Inst
         is_import: false,
         is_held: false,
         is_withdrawn: false,
+        table_delay: None,
         has_id: false,
         may_wait: true,
     }
@@ -59,7 +60,7 @@ fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Inst
 
 fn trial_after(misses: u32) -> Trial {
     let seed = MethodSeed { seed: 1, key: None, nth: 0 };
-    Trial { misses, yields: 0, rooms: Vec::new(), seed, failure: None }
+    Trial { misses, yields: 0, rooms: Vec::new(), seed, failure: None, table_wait: None }
 }
 
 fn rulings(scheduler: &mut Scheduler, asks: &[Ask<'_>], now: Instant) -> Vec<Ruling> {
@@ -82,6 +83,20 @@ fn a_call_passes_one_whose_room_is_read_slowly() {
     assert_eq!(rulings(&mut scheduler, &ordered, now + READ_TIME_MAX), [AT_CALLER, RUN, RUN]);
     scheduler.rooms.end_read(ticket, sleeper(1), now);
     assert_eq!(rulings(&mut scheduler, &asks, now), [RUN, RUN]);
+}
+
+#[test]
+fn a_call_passes_one_whose_table_is_not_ready() {
+    let mut scheduler = Scheduler::new(100, 1000);
+    let now = Instant::now();
+    let [searching, other] = ["searching", "other"].map(name);
+    let waiting = Ask { table_delay: Some(Delay::Lookup), ..ask(&searching, true, (1, 1), now) };
+    let behind = ask(&other, true, (2, 2), now);
+    assert_eq!(rulings(&mut scheduler, &[waiting, behind], now), [STAYS, STAYS]);
+    assert_eq!(rulings(&mut scheduler, &[waiting, behind], now + READ_GRACE), [AT_NODE, RUN]);
+    assert_eq!(rulings(&mut scheduler, &[waiting], now + READ_GRACE), [STAYS], "no call needs to pass it");
+    let overdue = Ask { table_delay: Some(Delay::Table), may_wait: false, ..waiting };
+    assert_eq!(rulings(&mut scheduler, &[overdue, behind], now), [AT_CALLER, RUN]);
 }
 
 #[test]

@@ -172,6 +172,7 @@ impl Tables {
         for mismatch in mismatches {
             self.rebuilds.fetch_add(1, Ordering::Relaxed);
             self.preparations.end();
+            self.pin_slot.release();
             self.set_condition(Condition::Rebuilding(mismatch.to_string()));
             *lock(&self.last_mismatch) = Some(mismatch.clone());
             // The finding is gone now, so a file that may still have the wrong rows must go, too.

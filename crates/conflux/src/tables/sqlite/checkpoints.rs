@@ -14,6 +14,9 @@ const BEGIN_AT_PAGES: i64 = 2000;
 /// SQLite makes a checkpoint by itself once the journal has this many pages, as it may during a purge.
 const AUTOMATIC_AT_PAGES: i64 = 16_000;
 
+/// Beyond this many pages, a pinned reader waits for the thread to let the journal begin again.
+const RESTART_AT_PAGES: i64 = 4 * BEGIN_AT_PAGES;
+
 /// The thread copies this many times. Each time, it copies the pages that the writer has added during the last one.
 const COPY_ROUNDS: usize = 2;
 
@@ -73,6 +76,20 @@ impl Checkpoints {
             Err(_) => copy_pages(writer),
         }
     }
+}
+
+/// Returns whether it is time to [copy the whole journal](copy_journal). A running thread usually ends before the next time.
+pub(super) fn is_restart_due(writer: &Connection, checkpoints: Option<&Checkpoints>) -> bool {
+    let is_copying = checkpoints.and_then(|it| it.thread.as_ref()).is_some_and(|thread| !thread.is_finished());
+    journal_pages(writer) >= if is_copying { RESTART_AT_PAGES } else { BEGIN_AT_PAGES }
+}
+
+/// Copies all pages that no reader needs in their earlier version. `writer` must not be within a transaction.
+pub(super) fn copy_journal(writer: &Connection, checkpoints: Option<&mut Checkpoints>) {
+    if let Some(checkpoints) = checkpoints {
+        checkpoints.wait();
+    }
+    copy_pages(writer);
 }
 
 impl Drop for Checkpoints {

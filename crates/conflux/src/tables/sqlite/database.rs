@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::{platform, process};
 use crate::tables::results::{TableFault, TableFaultKind};
 use crate::tables::schema::{Schema, TableSet};
-use crate::tables::sqlite::checkpoints::Checkpoints;
+use crate::tables::sqlite::checkpoints::{self, Checkpoints};
 use crate::tables::sqlite::guard::StatementGuard;
 use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::search::TooManyCandidates;
@@ -221,9 +221,29 @@ impl Database {
         let reader = Database::connect(Some(path))?;
         // The last connection would delete the journal by its name, which may belong to a later file by then.
         reader.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-        reader.connection.execute_batch("begin")?;
-        reader.connection.query_row("select count(*) from __meta", [], |_| Ok(()))?;
+        reader.begin_reading()?;
         Ok(reader)
+    }
+
+    fn begin_reading(&self) -> Result<(), TableFault> {
+        self.connection.execute_batch("begin")?;
+        Ok(self.connection.query_row("select count(*) from __meta", [], |_| Ok(()))?)
+    }
+
+    /// Moves a [snapshot](Self::snapshot) to the current rows. If the whole journal has been copied, it no longer reads that.
+    pub(in crate::tables) fn read_again(&self) -> Result<(), TableFault> {
+        self.connection.execute_batch("commit")?;
+        self.begin_reading()
+    }
+
+    /// Returns whether the writer's journal is so long that it should begin again.
+    pub(in crate::tables) fn is_journal_long(&self) -> bool {
+        checkpoints::is_restart_due(&self.connection, self.checkpoints.as_ref())
+    }
+
+    /// Copies the writer's journal into the file, as far as the readers allow.
+    pub(in crate::tables) fn copy_journal(&mut self) {
+        checkpoints::copy_journal(&self.connection, self.checkpoints.as_mut());
     }
 
     /// Sets the flag that interrupts statements.

@@ -24,7 +24,7 @@ impl Database {
         Ok(self.connection.execute_batch("attach ':memory:' as overlay")?)
     }
 
-    pub(in crate::tables) fn detach_overlay(&self) -> Result<(), TableFault> {
+    pub(super) fn detach_overlay(&self) -> Result<(), TableFault> {
         let is_attached = self.connection.is_readonly("overlay").is_ok();
         if is_attached {
             self.connection.execute_batch("detach overlay")?;

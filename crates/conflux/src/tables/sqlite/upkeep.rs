@@ -103,6 +103,7 @@ impl Database {
         if self.has_purged(before_ms) {
             return Ok(());
         }
+        self.detach_overlay()?;
         // This fails before the slow part if a reader would make the purge fail after it.
         self.empty_journal()?;
         for table in schema.tables.iter().filter(|it| !it.searched.is_empty() && !bugs::is(Bug::PurgeKeepsWords)) {

@@ -1,0 +1,91 @@
+//! The turns in which lookups get their copy of the tables.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use conflux_core::Index;
+
+use crate::tables::overlay::{Base, Overlay, RoomsAt};
+use crate::tables::pin::PinnedCopy;
+use crate::tables::results::{BEHIND, SqlError, TableFault};
+use crate::tables::shared::{Reading, Tables, WriterProgress};
+use crate::tables::source::RowSource;
+use crate::tables::sqlite::Database;
+
+/// A thread that waits for the tables looks at them this often, and this many times.
+const POLL_PAUSE: Duration = Duration::from_millis(1);
+const POLLS_MAX: usize = 5000;
+
+impl Tables {
+    /// Returns the index of the node's state.
+    pub(in crate::tables) fn committed_index(&self) -> Index {
+        self.origin.version().0
+    }
+
+    pub(in crate::tables) fn last_pass(&self) -> WriterProgress {
+        *self.progress.borrow()
+    }
+
+    /// Like [`read`](Self::read), but only if the turn is free now.
+    pub(in crate::tables) fn try_read(self: &Arc<Self>) -> Option<Reading> {
+        let copy = self.copy.clone().try_lock_owned().ok()?;
+        copy.state.is_some().then(|| Reading { tables: self.clone(), copy })
+    }
+
+    /// Like [`read_current`](Self::read_current), for a thread that need not belong to a runtime. Blocks.
+    #[expect(clippy::disallowed_methods, reason = "only the questions to a timeline use it, which block")]
+    pub(in crate::tables) fn read_current_blocking(self: &Arc<Self>) -> Result<Reading, SqlError> {
+        let (index, resets) = self.origin.version();
+        let is_current = |reading: &Reading| reading.state().1.0 >= index && reading.state().1.1 >= resets;
+        // The future keeps its place in the queue between two polls.
+        let mut turn = Box::pin(self.read());
+        for _ in 0..POLLS_MAX {
+            match turn.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(Some(reading)) if is_current(&reading) => return Ok(reading),
+                Poll::Ready(outdated) => {
+                    drop(outdated);
+                    self.request();
+                    turn = Box::pin(self.read());
+                }
+                Poll::Pending => {}
+            }
+            std::thread::sleep(POLL_PAUSE);
+        }
+        Err(SqlError::Unavailable(self.why_behind()))
+    }
+}
+
+impl Reading {
+    pub(in crate::tables) fn source(&self) -> &dyn RowSource {
+        &*self.copy.state.as_ref().expect("only tables with a state can be read").source
+    }
+
+    /// Returns the writer's database.
+    pub(in crate::tables) fn database(&self) -> Option<&Database> {
+        self.copy.database.as_deref()
+    }
+
+    /// Copies the journal into the file, as far as the readers allow. Blocks.
+    pub(in crate::tables) fn copy_journal(&mut self) {
+        if let Some(database) = &mut self.copy.database {
+            database.copy_journal();
+        }
+    }
+
+    /// Describes the rows for an overlay.
+    pub(in crate::tables) fn base(&self) -> Result<Base, TableFault> {
+        let rooms = self.source().awake_rooms().ok_or_else(|| "the container makes no lookups".to_owned())?;
+        let (_, (index, _)) = self.state();
+        let state = Some(RoomsAt { index, rooms });
+        Ok(Base { schema: self.copy.versions.schema.clone(), building: self.copy.building, state })
+    }
+
+    /// Pins the rows, with an empty overlay. Without a file, that replaces any other overlay. Blocks.
+    pub(in crate::tables) fn pin(&self) -> Result<PinnedCopy, TableFault> {
+        let own = self.tables.path.as_deref().map(Database::snapshot).transpose()?;
+        let database = own.as_ref().or(self.database()).ok_or_else(|| TableFault::behind(BEHIND))?;
+        let overlay = Overlay::attach(database, self.base()?)?;
+        Ok(PinnedCopy { database: own, overlay, serial: self.copy.versions.serial })
+    }
+}
