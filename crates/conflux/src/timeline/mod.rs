@@ -5,6 +5,7 @@ mod answer;
 mod backup_log;
 mod inspect;
 mod log;
+mod lookups;
 mod outline;
 mod past;
 mod query;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use conflux_core::addressing::{kinds, sorts_rooms};
 use conflux_core::audit::{AuditRecord, AuditedMethod};
+use conflux_core::level::at_level;
+use conflux_core::lookups::{TableReader, with_reader};
 use conflux_core::text::one_line;
 use conflux_core::{
     BatchContext, Call, Changes, Container, Failure, Index, Origin, RoomName, Store, Verdict, room_kind,
@@ -16,8 +18,10 @@ use crate::fit::{Finding, actions};
 use crate::node::core::Core;
 use crate::replica::local::Local;
 use crate::replica::recorder::place_of;
+use crate::tables::ScratchReader;
 use crate::timeline::answer::{CallOutcome, LoggedCall, TimelineError};
 use crate::timeline::log::describe;
+use crate::timeline::lookups::without_lookups;
 use crate::timeline::past::{Past, key_of};
 use crate::timeline::states::decide;
 
@@ -124,6 +128,7 @@ impl RehearsedCalls {
             conversion.apply(state, true).map_err(|source| RehearsalError::Migrate { index, source })
         };
         let mut state = converted_at(batches[audited].batch().header.base)?;
+        let reader: Arc<dyn TableReader> = ScratchReader::new(new);
         let begun = Instant::now();
         for changes in &batches[audited..] {
             let mut committed = changes.iter();
@@ -138,17 +143,28 @@ impl RehearsedCalls {
                     let base = Index(call.index.0 - u64::from(action.is_some()));
                     let again = Call { method, origin: Origin { session: call.session.clone(), number: call.number } };
                     let own = new.rooms().and_then(|rooms| rooms.room_of_method(&again.method)).cloned();
-                    let run =
-                        |batch: &BatchContext| decide(new, &state, &BatchContext { base, ..*batch }, again, requester);
-                    let ((result, _), reached) = changes.batch().with_context(run);
+                    // The calls that follow the upgrade have the present level, whichever these have had.
+                    let run = |batch: &BatchContext| {
+                        at_level(store.level(), || {
+                            decide(new, &state, &BatchContext { base, ..*batch }, again, requester)
+                        })
+                    };
+                    let run = || changes.batch().with_context(run);
+                    // The state lacks the rows of sleeping rooms.
+                    let may_have_slept = store.sleeping().may_have_slept(base);
+                    let decided =
+                        if may_have_slept { without_lookups(run) } else { Some(with_reader(reader.clone(), run)) };
                     // An action has had its rooms loaded. Any other room that is missing here may have slept.
                     let is_missing = |room: &RoomName| new.rooms().is_some_and(|rooms| !rooms.contains(&state, room));
-                    let is_exact = !store.sleeping().may_have_slept(base)
-                        || !reached.iter().chain(own.iter().filter(|_| action.is_none())).any(is_missing);
-                    self.tried += u64::from(is_exact);
-                    if is_exact && matches!(result.outcome, CallOutcome::Rejected | CallOutcome::Failed) {
-                        self.refused
-                            .extend(describe(&changes.batch().header, &call).map(|call| LoggedCall { result, ..call }));
+                    if let Some(((result, _), reached)) = decided
+                        && !(may_have_slept
+                            && reached.iter().chain(own.iter().filter(|_| action.is_none())).any(is_missing))
+                    {
+                        self.tried += 1;
+                        if matches!(result.outcome, CallOutcome::Rejected | CallOutcome::Failed) {
+                            let described = describe(&changes.batch().header, &call);
+                            self.refused.extend(described.map(|call| LoggedCall { result, ..call }));
+                        }
                     }
                 }
                 let Some(action) = action else { continue };

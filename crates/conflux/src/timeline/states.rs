@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::level::at_level;
+use conflux_core::lookups::with_reader;
 use conflux_core::reach;
 use conflux_core::room_access::changed_rooms;
 use conflux_core::runtime::{LiveRun, Liveness, Reader, Submission};
 use conflux_core::{
-    BatchContext, Call, CallNumber, Committed, Container, Decision, Index, Origin, Payload, Requester, RoomName,
-    SessionId, SharedAction, ViewError, panics,
+    BatchContext, BatchId, Call, CallNumber, Caller, Committed, Container, Decision, FORMAT_LEVEL, Index, Origin,
+    Payload, Requester, RoomName, SessionId, SharedAction, ViewError, panics,
 };
 use serde_json::Value;
 use tokio::time::Instant;
@@ -17,6 +19,7 @@ use crate::replica::rooms::{self, is_transition, method_in, room_too_large, stat
 use crate::timeline::answer::{
     CallOutcome, CallResult, DryRun, FailedAction, TimelineError, Viewed, Watched, WatchedChange,
 };
+use crate::timeline::lookups::without_lookups;
 use crate::timeline::outline::{Document, differences, shown};
 use crate::timeline::past::{Past, Point, advance};
 use crate::timeline::query::{DryRunQuery, Edit, Moment, ViewQuery, WatchQuery, check_caller, check_room, invalid};
@@ -287,9 +290,27 @@ impl<C: Container> Past<C> {
         if caller.is_none() && !query.claims.is_empty() {
             return Err(invalid("claims belong to a user: also name the caller"));
         }
-        let Resolved { mut point, room, .. } = self.resolve(&query.at)?;
+        let Resolved { point, room, .. } = self.resolve(&query.at)?;
+        // Most calls make no lookup, and must not wait for the tables.
+        if let Some(done) = without_lookups(|| self.dry_run_on(point.clone(), room.clone(), caller.clone(), query)) {
+            return done;
+        }
+        let (reader, point) = self.tables_at(&query.at, point, room.as_ref())?;
+        with_reader(reader, || self.dry_run_on(point, room, caller, query))
+    }
+
+    fn dry_run_on(
+        &mut self,
+        mut point: Point<C>,
+        room: Option<RoomName>,
+        caller: Option<Caller>,
+        query: &DryRunQuery,
+    ) -> Result<DryRun, TimelineError> {
         let index = point.index;
         let container = point.container.clone();
+        // A cluster without a batch has no level yet.
+        let is_new_cluster = self.local.store().head() == BatchId::ROOT;
+        let level = if is_new_cluster { FORMAT_LEVEL } else { self.local.store().level() };
         // A test moves its clock without making a call.
         let test_clock = self.core.node.options.test_clock.as_ref().filter(|_| query.at.index.is_none());
         let stamps = test_clock.map_or(point.stamps, |clock| clock.stamps());
@@ -300,7 +321,7 @@ impl<C: Container> Past<C> {
         let context = BatchContext { base: index, stamps, seed: stamps.elapsed.as_nanos() as u64 };
         let awake = container.rooms().map_or(0, |rooms| rooms.count(&point.state));
         let (mut result, after) = self.reaching(&mut point, |point| {
-            decide(&*container, &point.state, &context, call.clone(), caller.clone().into())
+            at_level(level, || decide(&*container, &point.state, &context, call.clone(), caller.clone().into()))
         })?;
         let parts = after.as_ref().map_or(&[][..], |(_, parts)| parts);
         let rooms_max = node.options.settings.rooms_max();
