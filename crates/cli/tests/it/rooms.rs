@@ -116,6 +116,23 @@ fn dev_check_and_sim_know_kinds() {
 }
 
 #[test]
+fn check_answers_lookups_from_all_rooms() {
+    let app = TestDir::new("rooms-lookups").write(
+        "app.js",
+        "export const rooms = true, initialState = { handle: null, others: 0 }
+        export const tables = {
+          profiles: { from: '', columns: { handle: 'text' }, unique: [{ columns: ['handle'], message: 'taken' }] },
+        }
+        export const mutations = {
+          claim({ state, count }, handle) { state.handle = handle; state.others = count('profiles', {}) },
+        }
+        export const invariant = ({ handle, others }) => others === (handle === 'ben' ? 1 : 0)",
+    );
+    let lines = ":room a\nclaim \"anna\"\n:room b\nclaim \"anna\"\nclaim \"ben\"\n";
+    conflux(&["check", &app, "-"], lines).ended_with(0).prints(&["2 actions"]);
+}
+
+#[test]
 fn a_new_kind_starts_at_any_version_and_can_be_rolled_back() {
     let place = TestDir::new("rooms-new-kinds");
     let node = Node::start(&place.write("first.js", TABLES), &[]);

@@ -2,11 +2,13 @@
 //! deserialized copy of the state.
 
 use std::fmt;
+use std::sync::Arc;
 
-use conflux::tables::{OpenSelect, OpenSelects, SelectProblem};
+use conflux::tables::{OpenSelect, OpenSelects, ScratchReader, SelectProblem};
 use conflux_core::addressing::{RoomAddressError, check_room, kinds, method_in};
 use conflux_core::container::holds;
 use conflux_core::difference::{LISTED_MAX, excerpts, paths_that_differ};
+use conflux_core::lookups::with_reader;
 use conflux_core::room_access::changed_rooms;
 use conflux_core::runtime::Submission;
 use conflux_core::runtime::{Liveness, Reader};
@@ -63,6 +65,8 @@ pub(crate) struct DoubleRun<'a, F: Factory> {
     broken: Option<String>,
     /// The last error in computing the timers, effects and presence, kept so that it is reported only once.
     agenda_failure: Option<Failure>,
+    /// Answers the lookups of the first runs.
+    reader: Arc<ScratchReader>,
     /// The tables, once a line has opened a select.
     selects: Option<OpenSelects>,
     /// Whether an earlier select was closed to make space.
@@ -145,6 +149,7 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
                 .rooms()
                 .filter(|rooms| rooms.kinds().is_empty())
                 .map(|_| RoomName::sample(&mut Random::new(0))),
+            reader: ScratchReader::new(&container),
             container,
             origin: Origin { session, number: CallNumber::FIRST },
             stamps: Stamps::default(),
@@ -275,7 +280,7 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
         let batch = BatchContext { base: self.index, stamps: self.stamps, seed: self.calls };
         let before = self.state.clone();
         let call = Call { method: method.clone(), origin: self.origin.clone() };
-        let mut decided = decide(&self.container, &mut self.state, &batch, call, caller.clone());
+        let mut decided = decide(&self.container, &self.reader, &mut self.state, &batch, call, caller.clone());
         let damaged = decided.damaged;
         let decision = decided.decisions.pop().expect("a batch with a call decides at least one");
         if damaged {
@@ -326,14 +331,16 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
     fn again(&mut self) -> Result<(), Refusal> {
         let fresh = self.factory.make()?;
         let mut state = fresh.restore(&mut &*self.saved).map_err(|error| unusable("the saved state", &error))?;
+        // A reader of its own keeps a mistake in following the states from recurring.
+        let reader = ScratchReader::new(&fresh);
         let steps = std::mem::take(&mut self.steps);
         for step in steps.iter().rev().take(PRIMING) {
             let call = Call { method: step.method.clone(), origin: self.origin.clone() };
-            drop(decide(&fresh, &mut state.clone(), &step.batch, call, step.caller.clone()));
+            drop(decide(&fresh, &reader, &mut state.clone(), &step.batch, call, step.caller.clone()));
         }
         let last_line = steps.last().map_or(0, |step| step.line);
         for step in steps {
-            if let Some(divergence) = self.step_again(&fresh, &mut state, &step)? {
+            if let Some(divergence) = self.step_again(&fresh, &reader, &mut state, &step)? {
                 self.differ(step.line, &step.text, divergence);
                 // Later steps would only repeat this difference.
                 if step.line < last_line {
@@ -350,13 +357,14 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
     fn step_again(
         &self,
         fresh: &F::Container,
+        reader: &Arc<ScratchReader>,
         state: &mut State<F>,
         step: &FirstRunOfCall<F>,
     ) -> Result<Option<CheckProblemKind>, Refusal> {
         let FirstRunOfCall { method, caller, batch, action, .. } = step;
         let mut decided_on = state.clone();
         let call = Call { method: method.clone(), origin: self.origin.clone() };
-        let decision = decide(fresh, &mut decided_on, batch, call, caller.clone()).decisions.pop();
+        let decision = decide(fresh, reader, &mut decided_on, batch, call, caller.clone()).decisions.pop();
         let again = match decision.expect("a batch with a call decides at least one") {
             Decision::Action(action) => Some(action),
             Decision::Nothing | Decision::Rejected(_) => None,
@@ -433,12 +441,14 @@ impl fmt::Display for CheckProblem {
 
 fn decide<C: Container>(
     container: &C,
+    reader: &Arc<ScratchReader>,
     state: &mut C::State,
     batch: &BatchContext,
     call: Call<C::Method>,
     caller: Option<Caller>,
 ) -> Decided<C> {
-    container.runtime().decide_calls(state, batch, vec![Submission { requester: caller.into(), ..call.into() }])
+    let calls = vec![Submission { requester: caller.into(), ..call.into() }];
+    with_reader(reader.clone(), || container.runtime().decide_calls(state, batch, calls))
 }
 
 fn digest<T: Payload>(state: &T) -> Result<Digest, Refusal> {
