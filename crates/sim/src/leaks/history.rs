@@ -2,13 +2,15 @@
 //! tested for leaks.
 
 use std::cell::RefCell;
+use std::sync::Arc;
 use std::time::Duration;
 
+use conflux::lookups::with_reader;
 use conflux::runtime::Submission;
-use conflux::tables::Scratch;
+use conflux::tables::{Scratch, ScratchReader};
 use conflux::{
     Agenda, BatchContext, CallNumber, Caller, Container, Decision, Effect, EffectOutcome, Failure, Incarnation, Index,
-    Origin, Payload, ROOM_EFFECT, RoomName, SessionId, Stamps, Users, ViewError, agendas,
+    Job, Origin, Payload, ROOM_EFFECT, RoomName, SessionId, Stamps, Users, ViewError, agendas,
 };
 use serde_json::Value;
 
@@ -41,6 +43,8 @@ pub(super) enum LeaderJob {
     /// Reports that this user has arrived, or has left if the state records them.
     Presence(String),
     Removal,
+    /// Makes the next call of a job that `each` has started.
+    Step,
 }
 
 /// The state and the clocks after some steps.
@@ -56,6 +60,8 @@ pub(super) struct RandomHistory<'a> {
     elapsed: Duration,
     /// The tables for selects, once one has run.
     tables: RefCell<Option<Scratch>>,
+    /// Answers each lookup from the state that its call runs on, which may be a disguise.
+    reader: Arc<ScratchReader>,
 }
 
 impl<'a> RandomHistory<'a> {
@@ -70,6 +76,7 @@ impl<'a> RandomHistory<'a> {
             number: CallNumber::FIRST,
             elapsed: Duration::ZERO,
             tables: RefCell::default(),
+            reader: ScratchReader::new(container),
         }
     }
 
@@ -112,6 +119,7 @@ impl<'a> RandomHistory<'a> {
                 jobs.push((room.clone(), LeaderJob::Removal));
             }
             jobs.extend(agenda.effects.iter().flatten().take(users.len()).map(|_| (room.clone(), LeaderJob::Outcome)));
+            jobs.extend(agenda.jobs.iter().filter(|job| self.is_due(job)).map(|_| (room.clone(), LeaderJob::Step)));
             let Ok(Some(presence)) = agenda.presence else { continue };
             for id in users.iter().map(Caller::id) {
                 // Arrivals are more likely, because a game may start only once all users are present.
@@ -122,12 +130,17 @@ impl<'a> RandomHistory<'a> {
         jobs
     }
 
+    fn is_due(&self, job: &Job<AnyMethod>) -> bool {
+        job.due_ms.is_some_and(|due_ms| due_ms <= self.stamps().time_ms)
+    }
+
     /// Returns the call that does a job, or `None` if the state does not ask for it.
     fn call_of(&mut self, room: &Option<RoomName>, job: &LeaderJob, seed: u64) -> Option<AnyMethod> {
         let agenda = self.agendas(std::slice::from_ref(room), true).pop()?;
         match job {
             LeaderJob::Removal if is_removable(room, &agenda) => Some(self.container.rooms()?.removal(room.as_ref()?)),
             LeaderJob::Removal => None,
+            LeaderJob::Step => agenda.jobs.iter().find(|job| self.is_due(job)).map(|job| (job.method)(0, None)),
             LeaderJob::Presence(user) => {
                 let presence = agenda.presence.ok()??;
                 let (arrived, left) = std::iter::once(user.clone()).partition(|user| !presence.users.contains(user));
@@ -221,8 +234,9 @@ impl<'a> RandomHistory<'a> {
         let session = SessionId { node: name(0).into(), incarnation: Incarnation(1), number: 1 };
         let origin = Origin { session, number: self.number };
         let requester = caller.cloned().into();
-        let mut decided =
-            Erased::runtime(self.container).decide_calls(state, &batch, vec![Submission { method, origin, requester }]);
+        let calls = vec![Submission { method, origin, requester }];
+        let decide = || Erased::runtime(self.container).decide_calls(state, &batch, calls);
+        let mut decided = with_reader(self.reader.clone(), decide);
         decided.decisions.pop().expect("a container decides at least one call of a batch")
     }
 
@@ -232,7 +246,8 @@ impl<'a> RandomHistory<'a> {
 }
 
 fn is_removable<AnyMethod>(room: &Option<RoomName>, agenda: &Agenda<AnyMethod>) -> bool {
-    room.is_some() && matches!(agenda.is_ended, Ok(true)) && agenda.effects.as_ref().is_ok_and(Vec::is_empty)
+    let is_idle = agenda.jobs.is_empty() && agenda.effects.as_ref().is_ok_and(Vec::is_empty);
+    room.is_some() && matches!(agenda.is_ended, Ok(true)) && is_idle
 }
 
 pub(super) fn room_of(container: &Erased, method: &AnyMethod) -> Option<RoomName> {

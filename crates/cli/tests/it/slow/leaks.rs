@@ -177,6 +177,27 @@ fn a_secret_that_a_sample_takes_from_the_state_is_not_a_leak() {
     ran.ended_with(0).prints(&["The leak check compared "]);
 }
 
+/// A user learns from `isBeaten` whether another user has hidden a higher bid.
+const BIDS: &str = "
+export const rooms = true
+export const initialState = { bids: {} }
+export const tables = { bids: { from: 'bids.$user', columns: { cents: 'integer' }, indexes: [['cents']] } }
+export const mutations = {
+  bid({ state, caller }, cents) { state.bids[caller] = { cents } },
+  isBeaten: ({ count }, cents) => count('bids', { cents: { gt: cents } }) > 0,
+}
+export const sample = ({ random }) => [random() < 0.5 ? 'bid' : 'isBeaten', Math.floor(random() * 3)]
+export const views = { mine: ({ state, caller }) => state.bids[caller] ?? null }
+export function disguise(state, caller) {
+  for (const [user, bid] of Object.entries(state.bids)) if (user !== caller) bid.cents = 0
+}
+";
+
+#[test]
+fn a_leak_through_the_result_of_a_lookup_is_found() {
+    sim("leaks-lookup", BIDS, &[]).1.ended_with(1).prints(&["the outcome of a call depends on ", " isBeaten "]);
+}
+
 /// A user can buy only from the shop of a user who has signed in, and only by the random id of a listing.
 const SHOPS: &str = "
 const shop = {
