@@ -45,6 +45,9 @@ const RECEIVED_WITHIN: Duration = Duration::from_secs(6);
 /// The time for pages, effects and presence to settle after the faults. An effect's retry may be a minute away.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
 
+/// A backlog of jobs may outlast that time, if one of them takes a room at least this often.
+const JOB_PAUSE_MAX: Duration = Duration::from_secs(10);
+
 /// The outboxes of a run share one bucket, and there are more of them than this.
 const RECEIPTS_IN_BUCKET: usize = 2;
 
@@ -179,6 +182,8 @@ pub(crate) fn run_and_inspect<R>(
             tally.add_times("batch skipped", known.history.skipped);
             tally.add_times("woken", known.history.woken);
             tally.add_times("room loaded", known.history.loads);
+            tally.add_times("job finished", known.history.lookups.jobs.finished);
+            tally.add_times("job: room retried", known.history.lookups.jobs.retried);
             (tally, known.history.index(), known.history.failures.clone())
         };
         let run = Run {
@@ -345,6 +350,7 @@ async fn recover(
         }
         all_received(&known.listeners, answered..=known.history.index())?;
     }
+    finish_jobs(world).await?;
     settle(world).await?;
     receivers::check_all(world)?;
     if let Ok(Some(erased)) = purger.await {
@@ -355,6 +361,28 @@ async fn recover(
     }
     one_state(world).await?;
     restorer::check_all(world).await
+}
+
+/// Waits until the jobs that are open now have ended.
+async fn finish_jobs(world: &World) -> Checked {
+    let healed = world.known().history.index();
+    let were_clocks_correct = world.known().clocks.were_all_correct();
+    let by = Instant::now() + SETTLED_WITHIN;
+    let mut advanced = (Vec::new(), Instant::now());
+    loop {
+        let (done, progress) = {
+            let known = world.known();
+            let jobs = &known.history.lookups.jobs;
+            (jobs.are_done(healed, were_clocks_correct), jobs.progress(healed))
+        };
+        if progress != advanced.0 {
+            advanced = (progress, Instant::now());
+        }
+        if done.is_ok() || Instant::now() > by {
+            return if advanced.1.elapsed() < JOB_PAUSE_MAX { Ok(()) } else { done };
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
 }
 
 /// Waits until the pages have caught up, and the leader has done what the state asks for.

@@ -238,6 +238,7 @@ impl CallAttempt {
             may_meet_damage: self.world.subject.rooms_awake.is_some() && one.began < known.damaged_until,
             is_remembered: self.chosen.as_deref().is_some_and(|id| store.sessions().find_chosen(id).is_some()),
             may_meet_hold: self.world.subject.has_repairs,
+            may_wait_for_table: known.history.lookups.has_tables(),
             session_is_over,
             // A node tells its callers that it is stopping before its status shows it.
             node_ended: dead

@@ -61,6 +61,10 @@ pub enum Promise {
     Backup,
     /// A minority of wrong clocks moves no stamp ahead, and deletes nothing early.
     Clocks,
+    /// No two rows share a unique value.
+    Unique,
+    /// A job runs once in each of its rooms, and ends.
+    Jobs,
 }
 
 impl fmt::Display for Promise {
@@ -110,6 +114,8 @@ impl fmt::Display for Promise {
             Promise::Shares => "the rule that an address gets a quarter of the leader's time",
             Promise::Backup => "the rule that the continuous backup restores the history",
             Promise::Clocks => "the rule that a minority of wrong clocks harms nothing",
+            Promise::Unique => "the rule that no two rows share a unique value",
+            Promise::Jobs => "the rule that a job runs once in each of its rooms",
             Promise::Tables => "the rule that a node's tables equal a fresh build",
         })
     }

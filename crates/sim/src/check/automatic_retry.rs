@@ -38,6 +38,8 @@ pub(crate) struct Given {
     pub(crate) is_remembered: bool,
     /// Whether an operator holds rooms in this run.
     pub(crate) may_meet_hold: bool,
+    /// Whether the container has tables. A leader returns a call whose lookup finds its table not ready for a second.
+    pub(crate) may_wait_for_table: bool,
     /// Whether the node's session (the numbered sequence of its calls) may have expired since it sent the call. If the
     /// answer was "unknown", also requires that the node has loaded a snapshot.
     pub(crate) session_is_over: bool,
@@ -62,7 +64,8 @@ pub(crate) fn waited_out(number: usize, claim: &Claim, given: Given) -> Checked 
         Claim::NeverProposed { reason } => {
             let session_over = given.session_is_over && reason.contains("its session expired");
             let is_skipped = SKIPPED.iter().any(|text| reason.contains(text));
-            let may_be_skipped = given.may_be_doubted || given.may_meet_damage || given.may_meet_hold;
+            let may_be_skipped =
+                given.may_be_doubted || given.may_meet_damage || given.may_meet_hold || given.may_wait_for_table;
             in_time || session_over || (is_skipped && may_be_skipped) || reason.starts_with(OVERLOADED)
         }
         // The outcome of a sent call is unknown if its session has since expired.

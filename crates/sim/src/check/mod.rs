@@ -14,6 +14,7 @@ mod exact_validation;
 mod exactly_once;
 mod honest_answers;
 mod hostile_bytes;
+mod jobs;
 mod leader_completeness;
 mod liveness;
 mod log_matching;
@@ -45,6 +46,7 @@ pub(crate) use exact_validation::{RecordedCall, comes_to_the_same, has_same_patc
 pub(crate) use exactly_once::{ExactlyOnce, denied_and_done, has_a_rival, out_of_order};
 pub(crate) use honest_answers::{CallOutcomes, REFUSED, answered, forgotten, stays_over, undecided};
 pub(crate) use hostile_bytes::{no_panic, opening_ended, unreadable, what_was_asked};
+pub(crate) use jobs::{JobCause, JobChecks, RoomNames};
 pub(crate) use liveness::{BACK_WITHIN, WITHIN, has_its_part, stopped, stuck};
 pub(crate) use log_size::is_compacted;
 pub(crate) use one_history::{Stand, is_one, of_another_version, one_by_one};
@@ -57,7 +59,7 @@ pub(crate) use real_time::in_real_time;
 pub(crate) use rooms::{RoomDigests, may_be_removed, was_removed};
 pub(crate) use safe_membership::{SafeMembership, not_admitted};
 pub(crate) use shares::Shares;
-pub(crate) use sleep::{has_same_rooms, is_same_room, may_sleep};
+pub(crate) use sleep::{has_same_rooms, is_same_room, may_sleep, room_json};
 pub(crate) use subscriptions::{all_received, event_received};
 pub(crate) use timers::{is_on_time, kept_pace};
 

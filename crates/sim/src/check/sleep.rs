@@ -11,7 +11,7 @@ use crate::subject::erased::{AnyState, Erased};
 use crate::subject::observed::Observed;
 
 /// Returns a room's JSON, or `None` if the state lacks the room.
-fn content(container: &Erased, state: &AnyState, room: &RoomName) -> Option<Value> {
+pub(crate) fn room_json(container: &Erased, state: &AnyState, room: &RoomName) -> Option<Value> {
     let rooms = container.rooms().filter(|rooms| rooms.contains(state, room))?;
     let mut text = Vec::new();
     // A state that is not JSON only counts as existing.
@@ -27,8 +27,8 @@ pub(crate) fn is_same_room(
     whole: &AnyState,
     what: &str,
 ) -> Checked {
-    let found = content(container, state, room);
-    let expected = content(container, whole, room);
+    let found = room_json(container, state, room);
+    let expected = room_json(container, whole, room);
     let text = |value: &Option<Value>| value.as_ref().map_or("missing".into(), Value::to_string);
     hold!(
         Sleep,

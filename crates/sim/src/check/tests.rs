@@ -410,6 +410,7 @@ fn unanswered_and_prematurely_abandoned_performs_are_found() {
         may_be_doubted: false,
         may_meet_damage: false,
         may_meet_hold: false,
+        may_wait_for_table: false,
         is_remembered: false,
         session_is_over: false,
         node_ended: false,
@@ -437,6 +438,7 @@ fn unanswered_and_prematurely_abandoned_performs_are_found() {
     let passed_over = never("the leader did not accept the call, and it never took effect");
     let with_damage = Given { may_meet_damage: true, ..at_once };
     assert_eq!(reported(&passed_over, with_damage), Ok(()));
+    assert_eq!(reported(&passed_over, Given { may_wait_for_table: true, ..at_once }), Ok(()));
     assert_eq!(reported(&never("no leader"), with_damage), Err(Promise::NothingByHand));
     for (may_be_doubted, fair) in [(true, Ok(())), (false, Err(Promise::NothingByHand))] {
         assert_eq!(reported(&passed_over, Given { may_be_doubted, ..at_once }), fair);

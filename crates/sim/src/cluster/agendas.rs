@@ -45,7 +45,8 @@ impl AgendaChecks {
         self.effects.list(room, index, agenda.effects.map_err(failed(Promise::Effects))?);
         self.presence.list(room, agenda.presence.map_err(failed(Promise::Presence))?.map(|it| it.users));
         self.ended.remove(room);
-        if room.is_some() && agenda.is_ended.map_err(failed(Promise::Rooms))? {
+        // A room that has ended stays until its jobs have finished.
+        if room.is_some() && agenda.is_ended.map_err(failed(Promise::Rooms))? && agenda.jobs.is_empty() {
             self.ended.insert(room.clone());
         }
         Ok(())
@@ -63,7 +64,12 @@ impl AgendaChecks {
                 may_sleep(room.as_ref(), self.ended.contains(room), self.effects.open_in(room))
             }
             Some(
-                OwnCallPurpose::Timer(_) | OwnCallPurpose::RoomEffect | OwnCallPurpose::Load | OwnCallPurpose::Put,
+                OwnCallPurpose::Timer(_)
+                | OwnCallPurpose::JobStep(_)
+                | OwnCallPurpose::JobEnd(_)
+                | OwnCallPurpose::RoomEffect
+                | OwnCallPurpose::Load
+                | OwnCallPurpose::Put,
             )
             | None => Ok(()),
         }

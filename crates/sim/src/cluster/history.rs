@@ -29,6 +29,7 @@ use crate::check::{
     has_same_patches, is_public, is_same_room, judged_on, one_by_one, ran_for, stays_over, unreadable, what_was_asked,
 };
 use crate::cluster::agendas::AgendaChecks;
+use crate::cluster::lookups::LookupChecks;
 use crate::record::disk_logs::{Line, Voters};
 use crate::record::observations::OutcomeKind;
 use crate::subject::calls::{OwnCallPurpose, is_woken};
@@ -107,6 +108,7 @@ pub(crate) struct CommittedHistory {
     /// Whether several cold stores were damaged at once, so that views and calls may fail until they are repaired.
     pub(crate) had_damage: bool,
     pub(crate) agendas: AgendaChecks,
+    pub(crate) lookups: LookupChecks,
     /// The rooms that each committed action has changed, in order. `None` stands for the whole state.
     changed: Vec<Vec<Option<RoomName>>>,
     /// The states after the latest batches, with their indexes and all rooms. Empty unless the container has views or
@@ -166,6 +168,7 @@ impl CommittedHistory {
             shares: Shares::default(),
             had_damage: false,
             agendas: AgendaChecks::default(),
+            lookups: LookupChecks::new(&container.inner),
             changed: Vec::new(),
             states: VecDeque::new(),
             container,
@@ -321,14 +324,16 @@ impl CommittedHistory {
         }
     }
 
-    /// Records the agendas of all rooms of the latest state.
+    /// Records the agendas of all rooms of the latest state, and checks their rows.
     fn list_all(&mut self) -> Checked {
         let whole = self.whole().clone();
         let inner = &*self.store.container().inner;
         let state = &whole.state;
         let index = self.index();
         let elapsed = self.store.stamps().elapsed;
-        all_rooms(inner, state).iter().try_for_each(|room| self.agendas.list(inner, state, room, index, elapsed))
+        let rooms = all_rooms(inner, state);
+        self.lookups.follow(inner, state, &rooms, None, index)?;
+        rooms.iter().try_for_each(|room| self.agendas.list(inner, state, room, index, elapsed))
     }
 
     /// Applies and checks a newly committed entry. Given a call's id, `order` returns which run of a node the call was
@@ -562,8 +567,8 @@ impl CommittedHistory {
         let start = || Marked { state: self.whole.as_ref().unwrap_or(before).state.clone(), trail: before.trail };
         let mut state = start();
         let decide = || batch.with_context(|context| self.container.runtime().decide_calls(&mut state, context, calls));
-        let Decided { decisions, .. } =
-            reach::with_kept_seeds(self.container.decided.kept_seeds(batch.header.seed), decide);
+        let kept_seeds = self.container.decided.kept_seeds(batch.header.seed);
+        let Decided { decisions, .. } = self.lookups.answering(|| reach::with_kept_seeds(kept_seeds, decide));
         comes_to_the_same(id, &judged, &decisions)?;
         if has_same_patches(&judged, &decisions) {
             return Ok(());
@@ -636,8 +641,9 @@ impl CommittedHistory {
             for room in &changed {
                 self.agendas.list(&inner, &state.state, room, index.0, change.stamps().elapsed)?;
             }
-            self.changed.push(changed);
             let whole = &self.whole.as_deref().unwrap_or(&state).state;
+            self.lookups.follow(&inner, whole, &changed, room.as_ref().zip(purpose.as_ref()), index.0)?;
+            self.changed.push(changed);
             if let Some(Err(broken)) = Erased::rooms(&inner).map(|rooms| rooms.invariant_of_all(whole)) {
                 let call = self.words(*tag);
                 let after = display::state(whole);

@@ -5,6 +5,7 @@ pub(crate) mod bucket;
 pub(crate) mod disk;
 pub(crate) mod disk_watch;
 pub(crate) mod history;
+mod lookups;
 pub(crate) mod network;
 mod sleepers;
 pub(crate) mod slot;

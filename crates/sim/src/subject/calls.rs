@@ -58,6 +58,10 @@ pub(crate) enum OwnCallPurpose {
         left: Vec<String>,
     },
     Removal,
+    /// A step of the job with this id. It may only set a room aside.
+    JobStep(String),
+    /// The call that ends the job with this id, or postpones that.
+    JobEnd(String),
     /// The call that the effect `room` makes.
     RoomEffect,
     /// The action with which an import replaces or removes a room.

@@ -12,7 +12,8 @@ use conflux::runtime::{Derived, Judgement, Liveness, Runtime, RuntimeRef, Submis
 use conflux::sleep::{PutState, Row, Transition};
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effect,
-    Failure, Payload, PayloadError, Presence, Reduction, Reject, RoomAccess, RoomName, Shape, Users, ViewError, Wake,
+    Failure, Job, Payload, PayloadError, Presence, Reduction, Reject, RoomAccess, RoomName, Shape, Users, ViewError,
+    Wake,
 };
 use serde_json::{Value, json};
 
@@ -145,7 +146,15 @@ impl Observed {
                 calls.own(room.as_ref(), purpose, method(arrived, left))
             })
         };
+        let job = |job: Job<AnyMethod>| {
+            let calls = self.decided.clone();
+            let room = room.clone();
+            let id = job.progress.id.clone();
+            let purpose = if job.is_finishing { OwnCallPurpose::JobEnd(id) } else { OwnCallPurpose::JobStep(id) };
+            job.map(move |method| calls.own(room.as_ref(), purpose.clone(), method))
+        };
         Agenda {
+            jobs: agenda.jobs.into_iter().map(job).collect(),
             wake: agenda.wake.map(|wake| wake.map(|wake| self.decided.timer(room.as_ref(), wake))),
             effects: agenda.effects.map(|effects| effects.into_iter().map(effect).collect()),
             presence: agenda.presence.map(|it| it.map(presence)),
