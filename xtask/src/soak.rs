@@ -15,7 +15,7 @@ Usage: cargo xtask soak [--only PART,...] [--minutes N] [--from SEED]
 
 Options:
   --only PART,...   run only these parts (default: all)
-  --minutes N       for how long seeds are run, a sixth for each kind of seeds (default: 10)
+  --minutes N       for how long seeds are run, a seventh for each kind of seeds (default: 10)
   --from SEED       the first seed (default: derived from the time, and printed)
 
 Examples:
@@ -25,7 +25,7 @@ Examples:
 A test of the library shows one seed that failed: `SIM_SEED=N` prints all of it, `SIM_SEEDS=N..N+1` shrinks it:
   SIM_SEED=7 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::selected_seeds_pass)'
 For a seed with users, the test is in tests::users, with sleeping rooms in tests::sleep, with several rooms in tests::bank,
-with selects in tests::tables, and with a backup in tests::keep.",
+with selects in tests::tables, with lookups in tests::lookups, and with a backup in tests::keep.",
     parts: PARTS,
     minutes: Some(10.0),
 };
@@ -55,6 +55,11 @@ const PARTS: &[Part] = &[
         name: "table-seeds",
         about: "the same with tables and selects",
         work: |root, options| new_seeds(root, options, "tables"),
+    },
+    Part {
+        name: "lookup-seeds",
+        about: "the same with lookups, unique values and jobs",
+        work: |root, options| new_seeds(root, options, "lookups"),
     },
     Part {
         name: "keep-seeds",
@@ -99,13 +104,13 @@ const NETWORKS: [&str; 5] = [
     "--apps ledger --channel relay",
 ];
 
-/// Runs the test `selected_seeds_pass` of a module for a sixth of the time.
+/// Runs the test `selected_seeds_pass` of a module for a seventh of the time.
 fn new_seeds(root: &Path, options: &Options, module: &str) -> Result<(), Failure> {
     // Do not use nextest, which would kill a long-running test.
     let test = format!("tests::{module}::selected_seeds_pass");
     let line = format!("cargo test --profile soak -p conflux-sim --lib -- --exact {test} --nocapture");
     let seeds = format!("{}..{}", options.first_seed, u64::MAX);
-    let minutes = (options.minutes / 6.0).to_string();
+    let minutes = (options.minutes / 7.0).to_string();
     run(root, &line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)])
 }
 

@@ -10,6 +10,7 @@ mod game;
 mod keep;
 mod leaks;
 pub(crate) mod ledger;
+mod lookups;
 mod repairs;
 mod seeds;
 mod signals;

@@ -16,7 +16,12 @@ use crate::{Failed, FaultKind, Kept, Looked, Promise, Schedule, Simulation};
 
 /// Makes a run cheap. Pages make calls of their own, and much of a run only waits for the grace period of presence.
 pub(super) fn make_cheap(schedule: &mut Schedule) {
-    schedule.asks.retain(|ask| ask.number.is_multiple_of(12));
+    thin_out(schedule, 12);
+}
+
+/// Keeps one in `step` requests, and lets the nodes send fewer heartbeats.
+pub(super) fn thin_out(schedule: &mut Schedule, step: usize) {
+    schedule.asks.retain(|ask| ask.number.is_multiple_of(step));
     for (number, ask) in schedule.asks.iter_mut().enumerate() {
         ask.number = number;
     }
