@@ -23,6 +23,7 @@ use crate::common::table::room;
 use crate::common::{close, runs, serving};
 
 mod deploys;
+mod lookups;
 mod scan;
 mod unique;
 

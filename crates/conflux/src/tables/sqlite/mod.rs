@@ -18,6 +18,8 @@ mod math;
 mod memory;
 mod next_file;
 mod overlay_table;
+#[cfg(test)]
+mod overlay_tests;
 mod planning;
 #[cfg(test)]
 mod planning_tests;
