@@ -134,6 +134,8 @@ struct TableProgress {
     seen: Option<Arc<dyn AwakeRooms>>,
     /// Each room that is not `unsettled` has the rows that it has at this index.
     index: Index,
+    /// The rooms that batches have changed since the base. The copy has the right rows of all others.
+    logged: BTreeSet<RoomName>,
     /// The number of the run with whose start the table has caught up.
     run: Option<u64>,
     /// The rooms that have the rows of a call's state, which the leader may have discarded.
@@ -149,6 +151,7 @@ impl TableProgress {
         TableProgress {
             seen: base.map(|base| base.rooms.clone()),
             index: base.map_or(Index(0), |base| base.index),
+            logged: BTreeSet::new(),
             run: None,
             unsettled: BTreeSet::new(),
             is_full: false,
@@ -203,15 +206,24 @@ impl FollowingTable {
             return Err(OverlayError::Behind);
         }
         let table = self.rows.table();
+        let logged =
+            BTreeSet::from_iter(log.after(self.progress.index).filter(|room| table.has_rows_of(room)).cloned());
+        self.progress.logged.extend(logged.iter().cloned());
         let mut found = Vec::new();
+        let mut restored = Vec::new();
         let mut left = BTreeSet::new();
         let mut size = self.rows.size();
-        for room in self.outdated_rooms(start, log) {
+        for room in self.outdated_rooms(start, logged) {
             let replacements = match absent_rows {
                 _ if start.rooms.contains(&room) => start
                     .rooms
                     .complete_rows(self.progress.earlier(&room), &room, table)
                     .map_err(FindRowsError::from)?,
+                // Reading such a room could need `migrate`, which must not run inside another call.
+                _ if !self.progress.logged.contains(&room) => {
+                    restored.push(room);
+                    continue;
+                }
                 Some(_) if bugs::is(Bug::SleepIsRemoval) => vec![Replacement::default()],
                 Some(_) if bugs::is(Bug::OverlayMissesTransitions) && self.progress.earlier(&room).is_none() => {
                     continue;
@@ -230,17 +242,18 @@ impl FollowingTable {
             }
             found.push((room, replacements));
         }
+        for room in restored {
+            self.rows.restore(database, &room)?;
+        }
         self.write(database, found, &start.rooms)?;
         self.progress.index = start.index;
         self.progress.unsettled = left;
         Ok(())
     }
 
-    /// Returns the rooms of the table whose rows may differ from those at `start`.
-    fn outdated_rooms(&self, start: &RoomsAt, log: &ChangeLog) -> BTreeSet<RoomName> {
-        let TableProgress { seen, index, unsettled, .. } = &self.progress;
-        let mut rooms =
-            BTreeSet::from_iter(log.after(*index).filter(|room| self.rows.table().has_rows_of(room)).cloned());
+    /// Returns the rooms whose rows may differ from those at `start`. `rooms` are those that the log names.
+    fn outdated_rooms(&self, start: &RoomsAt, mut rooms: BTreeSet<RoomName>) -> BTreeSet<RoomName> {
+        let TableProgress { seen, unsettled, .. } = &self.progress;
         if unsettled.is_empty() || bugs::is(Bug::DiscardedRunStaysInOverlay) {
             return rooms;
         }

@@ -121,6 +121,7 @@ impl OverlayTable {
     never! {
         fn size() -> usize;
         fn clear(&Database) -> Result<(), TableFault>;
+        fn restore(&Database, &str) -> Result<(), TableFault>;
         fn replace(&Database, &str, Replacement) -> Result<(), TableFault>;
         fn find(&Database, &IndexScan<'_>) -> Result<Vec<FoundRow>, TableFault>;
         fn count(&Database, &IndexScan<'_>) -> Result<usize, TableFault>;

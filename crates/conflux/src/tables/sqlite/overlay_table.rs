@@ -38,6 +38,7 @@ pub(in crate::tables) struct OverlayTable {
     table: Table,
     integers: Integers,
     hide: String,
+    unhide: String,
     /// For each length of a prefix, the statement that deletes the rows with it.
     delete: Vec<String>,
     insert: String,
@@ -81,6 +82,7 @@ impl OverlayTable {
             table: table.clone(),
             integers,
             hide: format!("insert or ignore into overlay.{hidden} values (?, ?{})", marks(table.keys.len())),
+            unhide: format!("delete from overlay.{hidden} where room = ?"),
             delete: delete.collect(),
             // Keys can be equal after their invalid characters were replaced. The writer keeps the first row, too.
             insert: format!(
@@ -106,6 +108,14 @@ impl OverlayTable {
             for name in [rows_name(&self.table), hidden_name(&self.table)] {
                 database.connection.prepare_cached(&format!("delete from overlay.{name}"))?.execute([])?;
             }
+        }
+        Ok(())
+    }
+
+    /// Lets the rows that one room has in the copy show again.
+    pub(in crate::tables) fn restore(&mut self, database: &Database, room: &str) -> Result<(), TableFault> {
+        for sql in [&self.delete[0], &self.unhide] {
+            self.size -= database.connection.prepare_cached(sql)?.execute([room])?;
         }
         Ok(())
     }
