@@ -22,6 +22,7 @@ impl SkippedCall {
         if self.has_first_try {
             causes.push("the leader cannot tell whether it has forgotten the request id since the first try");
         }
+        causes.push("a table that it searches is being built or imported");
         causes.push("rooms sleep on a disk that the leader cannot read or write (see `conflux status`)");
         format!(
             "the leader did not accept the call, and it never took effect: {}, or the cluster already stores the \
