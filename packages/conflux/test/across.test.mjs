@@ -12,11 +12,20 @@ import { LOGIN, claimsOf, tokenOf } from './token.js'
 
 const GUIDE = manualPage('guide/between-rooms.md')
 const TRACKER = blockOf(manualPage('guide/rooms.md').split('## Kinds of room\n')[1], 'js')
+/** A node inside Node has no guard, so each mutation makes the check itself. */
+const TRACKER_INSIDE_NODE = `${TRACKER}
+delete project.beforeMutation
+for (const [name, mutation] of Object.entries(project.mutations)) {
+  project.mutations[name] = (context, ...args) => {
+    allow(context)
+    return mutation(context, ...args)
+  }
+}`
 const PROJECTS = ['web', 'app', 'a', 'b', 'c'].map((name) => `project/acme/${name}`)
 
 const nodeOf = async (t, programs, options) => {
   const node = conflux({
-    ...(await load(TRACKER)),
+    ...(await load(TRACKER_INSIDE_NODE)),
     id: 'a',
     clusterSize: 1,
     channel: { name: 'memory', channelName: programs.directory },
@@ -132,7 +141,7 @@ test('a node tells of one change with all parts, and replays it after a restart'
 
 for (const [form, formOf] of Object.entries({
   'as a script': (t) => path.join(new Programs(t, { 'app.js': TRACKER }).directory, 'app.js'),
-  'inside Node': () => load(TRACKER),
+  'inside Node': () => load(TRACKER_INSIDE_NODE),
 })) {
   test(`a test reaches other rooms, ${form}`, async (t) => {
     const site = await start(await formOf(t))
@@ -212,8 +221,8 @@ test('the prompt shows all parts of a call', (t) => {
     'as anna copy',
   ]
   const source = TRACKER.replace(
-    'move(context',
-    "copy: ({ state, also }) => also('project/acme/app', 'receive', state.issues),\nmove(context",
+    'move({',
+    "copy: ({ state, also }) => also('project/acme/app', 'receive', state.issues),\nmove({",
   )
   const { stdout, stderr } = run(new Programs(t, { 'app.js': source }), 'dev app.js', `${lines.join('\n')}\n`)
   assert.match(stdout, /not a member/, stderr)

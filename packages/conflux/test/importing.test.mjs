@@ -6,9 +6,9 @@ import { freePort, start } from 'conflux/testing'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 
 const page = manualPage('guide/importing.md')
-const moduleOf = (nth) => import(`data:text/javascript,${encodeURIComponent(blockOf(page, 'js', nth))}`)
+const argumentsOf = (nth) => blockOf(page, 'sh', nth).trim().replaceAll("'", '').split(' ').slice(1)
 
-test('the files of the guide are imported', async (t) => {
+test('the files of the guide are imported, and its backfill reaches their rooms', async (t) => {
   const programs = new Programs(t, {
     'app.js': blockOf(page, 'js'),
     'issues.csv': blockOf(page, 'csv'),
@@ -43,10 +43,7 @@ test('the files of the guide are imported', async (t) => {
     const status = await child.ended
     return [status, JSON.parse(child.stdout || 'null')]
   }
-  assert.deepEqual(await run(blockOf(page, 'sh').trim().replaceAll("'", '').split(' ').slice(1)), [
-    3,
-    JSON.parse(blockOf(page, 'json')),
-  ])
+  assert.deepEqual(await run(argumentsOf(0)), [3, JSON.parse(blockOf(page, 'json'))])
   assert.deepEqual(await run(['import', 'calls.jsonl']), [0, null])
   const [, { state }] = await run(['state'])
   assert.deepEqual(state, {
@@ -67,12 +64,25 @@ test('the files of the guide are imported', async (t) => {
     many.issues.map(({ points }) => points),
     [...Array(450).keys()],
   )
+
+  const backfill = programs.start([...argumentsOf(1), '--at', operator])
+  assert.equal(await backfill.ended, 0, backfill.log)
+  const [, { state: after }] = await run(['state'])
+  assert.deepEqual(
+    Object.values(after).map(({ reminded }) => reminded),
+    Array(3).fill('2030-01-07'),
+  )
 })
 
-test("the guide's job reaches each room, beyond one page of names", async (t) => {
-  const {
-    rooms: { project },
-  } = await moduleOf(0)
+test('a server function lists the rooms beyond one page of names', async (t) => {
+  const project = {
+    initialState: { reminded: null },
+    internalMutations: {
+      remind({ state }, day) {
+        state.reminded = day
+      },
+    },
+  }
   let operator
   const server = {
     routes: { '/api/': {} },
@@ -88,14 +98,4 @@ test("the guide's job reaches each room, beyond one page of names", async (t) =>
   assert.deepEqual(listed, names)
   assert.deepEqual(await operator.rooms('none').next(), { done: true, value: undefined })
   assert.throws(() => operator.rooms(7), /takes the start of their names/)
-
-  const { effects } = await moduleOf(2)
-  const asOperator = { room: operator.room, rooms: (prefix) => operator.rooms(`${prefix}99`) }
-  await effects.remindAll({ day: 'monday' }, { asOperator, signal: new AbortController().signal })
-  assert.deepEqual(
-    await Promise.all(
-      ['project/98', 'project/999'].map(async (name) => (await site.room(name).state()).reminded),
-    ),
-    ['sunday', 'monday'],
-  )
 })

@@ -46,41 +46,72 @@ async function siteOf(t, source, options) {
   return site
 }
 
-test('a name has one owner until that user renames', async (t) => {
-  const clients = await start(t, 'A unique name')
-  const [anna, ben, cleo] = ['anna', 'ben', 'cleo'].map((name) => clients[name].room(`account/login:${name}`))
-  const claims = await Promise.allSettled([anna.perform('claim', ['Ace']), ben.perform('claim', ['ACE'])])
-  assert.deepEqual(
-    claims.flatMap(({ reason }) => reason?.message ?? []),
-    ['that name is taken'],
-  )
-  const winner = claims[0].reason ? ben : anna
-  for (const name of ['ace', 'constructor', '__proto__']) {
-    await winner.perform('claim', [name])
-    await rejected(cleo.perform('claim', [name]), /taken/)
+/** Runs the guide's container of handles and followers, and returns each user's own room. */
+async function followersOf(t, ...names) {
+  const site = await siteOf(t, blockOf(section('rooms', 'Rules over all rooms'), 'js'))
+  return names.map((name) => site.as(name).room(`user/${name}`))
+}
+
+test('a handle has one owner until that user renames', async (t) => {
+  const [anna, ben] = await followersOf(t, 'anna', 'ben')
+  for (const handle of ['Ace', 'constructor', '__proto__']) {
+    await anna.perform('rename', [handle])
+    await rejected(ben.perform('rename', [handle.toUpperCase()]), 'that handle is taken')
   }
-  for (const name of ['\u0410ce', ['ace'], 'a'.repeat(21)])
-    await rejected(cleo.perform('claim', [name]), /3 to 20/)
-  await cleo.perform('claim', ['Ace'])
-  assert.deepEqual([await winner.view('name').ready(), await cleo.view('name').ready()], ['__proto__', 'Ace'])
-  await assert.rejects(clients.ben.room('name/ace').perform('release'), { code: 'failed' })
+  for (const handle of ['\u0410ce', ['ace'], 'a'.repeat(21)])
+    await rejected(ben.perform('rename', [handle]), /3 to 20/)
+  await ben.perform('rename', ['Ace'])
+  await rejected(ben.room('user/anna').perform('rename', ['thief']), 'not your room')
 })
 
-test("a user's private list follows joins and leaves", async (t) => {
+test('a post reaches only the followers of its author', async (t) => {
+  const users = await followersOf(t, 'anna', 'ben', 'cleo', 'dan')
+  const [anna, ben, cleo, dan] = users
+  await anna.perform('rename', ['Ace'])
+  await ben.perform('follow', ['ACE'])
+  await cleo.perform('follow', ['ace'])
+  for (const args of [['other'], [{ gte: '' }], []])
+    await rejected(dan.perform('follow', args), 'no user has that handle')
+  await anna.perform('post', ['first'])
+  await anna.perform('post', ['second'])
+  const feeds = await Promise.all(users.map((user) => user.query('feed')))
+  assert.deepEqual(feeds, [[], ['second', 'first'], ['second', 'first'], []])
+  await rejected(dan.room('user/ben').query('feed'), 'not your room')
+})
+
+test("a user's list follows joins and leaves, up to its limit", async (t) => {
   const { guest, ben } = await start(t, "A user's list of rooms")
-  await guest.ready()
-  const home = `home/${guest.caller}`
-  const mine = guest.room(home).view('mine')
+  const mine = guest.view('mine')
+  await mine.ready()
   await ben.room('group/garden').perform('join')
   for (const room of ['group/kitchen', 'group/__proto__', 'group/kitchen'])
     await guest.room(room).perform('join')
   await guest.room('group/kitchen').perform('leave')
-  assert.deepEqual(mine.get(), ['group/__proto__'])
-  await Promise.all(Array.from({ length: 19 }, (_, nth) => guest.room(`group/${nth}`).perform('join')))
-  await rejected(guest.room('group/garden').perform('join'), /20 rooms/)
-  assert.equal(await guest.room('group/garden').query('size'), 1)
-  await rejected(ben.room(home).view('mine').ready(), /not your list/)
-  await assert.rejects(ben.room(home).perform('add', ['spam']), { reason: 'unknown_method' })
+  assert.deepEqual(mine.get(), [{ room: 'group/__proto__' }])
+  const joins = await Promise.allSettled(
+    Array.from({ length: 20 }, (_, nth) => guest.room(`group/${nth}`).perform('join')),
+  )
+  assert.deepEqual(
+    joins.flatMap(({ reason }) => reason?.message ?? []),
+    ['you can join 20 rooms'],
+  )
+  assert.deepEqual(await ben.query('mine'), [{ room: 'group/garden' }])
+})
+
+test('a banned user writes nothing, and a deleted one loses all likes', async (t) => {
+  const site = await siteOf(t, recipe('Banning and deleting a user'))
+  const [anna, ben, guest] = ['login:anna', 'login:ben', 'guest:1'].map((user) => site.as(user))
+  const photos = ['photo/1', 'photo/2']
+  const likes = () => Promise.all(photos.map((room) => guest.room(room).query('likes')))
+  for (const user of [anna, ben]) for (const room of photos) await user.room(room).perform('like')
+  await rejected(guest.room('photo/1').perform('like'), 'sign in first')
+  await site.room('user/login:anna').perform('ban')
+  await rejected(anna.room('photo/3').perform('like'), 'your account is banned')
+  await rejected(ben.room('user/login:anna').perform('deleteAccount'), 'that is not your account')
+  assert.deepEqual(await likes(), [2, 2])
+  await anna.room('user/login:anna').perform('deleteAccount')
+  assert.deepEqual(await likes(), [1, 1])
+  await rejected(anna.room('photo/1').perform('like'), 'your account is deleted')
 })
 
 test('an invitation grants its role once, until the owner removes it', async (t) => {
@@ -234,17 +265,35 @@ test('each reaction of a burst appears once', async (t) => {
 })
 
 test("the guide's test of a migration passes", async (t) => {
+  const migration = blockOf(section('changing-a-container', 'Another shape of the state'), 'js')
   const programs = new Programs(t, {
-    'app.js': blockOf(section('changing-a-container', 'Another shape of the state'), 'js'),
-    'app.test.js': blockOf(section('testing', 'Test a migration'), 'js'),
+    'app.js': `${migration}
+export const rooms = true
+export const initialState = { words: [] }
+export const mutations = { clear({ state }) { state.words = [] } }`,
+    'app.test.js': `import assert from 'node:assert/strict'
+import { start } from 'conflux/testing'
+${blockOf(section('testing', 'Test a migration'), 'js')}
+await site.close()`,
     'package.json': '{"type":"module"}',
   })
-  const child = programs.start(['app.test.js'], {
-    program: process.execPath,
-    env: { NODE_TEST_CONTEXT: undefined },
-  })
+  programs.link('conflux')
+  const child = programs.start(['app.test.js'], { program: process.execPath })
   assert.equal(await child.ended, 0, child.log)
-  assert.match(child.log, /pass 1/)
+})
+
+test("the guide's backfill moves the notes of each user to a new kind", async (t) => {
+  const split = section('dividing', 'Split a kind')
+  const userWith = (notes) => ({ version: 1, state: { name: '', notes } })
+  const rooms = { 'user/anna': userWith(['tea', 'cake']), 'user/ben': userWith([]) }
+  const site = await siteOf(t, blockOf(split, 'js'), { rooms })
+  const [table, mutation] = blockOf(split, 'sh').trim().split(' ').slice(2)
+  assert.equal((await site.room('user/anna').each(table, {}, mutation)).rooms, 2)
+  assert.deepEqual(await site.state(), {
+    'inbox/anna': { notes: ['tea', 'cake'] },
+    'user/anna': { name: '', notes: [] },
+    'user/ben': { name: '', notes: [] },
+  })
 })
 
 test("the guide's kinds of room keep their mutations apart", async (t) => {
@@ -332,29 +381,29 @@ export function reduce(state, { seat }) { state[seat] = true }`,
   ])
 })
 
-test('the index in the state agrees with a search of all jobs', async (t) => {
-  const programs = new Programs(t, { 'app.js': recipe('An index in the state') })
-  const site = await startTest(path.join(programs.directory, 'app.js'))
-  t.after(site.close)
-  const { invariant } = await functionsOf('An index in the state')
+test('the lookup of the nearest visit agrees with a search of all visits', async (t) => {
+  const site = await siteOf(t, recipe('Times that must not overlap'))
   const random = seededRandom(1)
   const below = (count) => Math.floor(random() * count)
-  const HOUR = 3_600_000
-  const jobs = []
+  const visits = []
   for (let step = 0; step < 150; step++) {
-    if (below(4) === 0 && jobs.length > 0) {
-      const [{ id, user }] = jobs.splice(below(jobs.length), 1)
-      await site.as(user).perform('cancel', [id])
+    if (below(4) === 0 && visits.length > 0) {
+      const [{ id, user, room }] = visits.splice(below(visits.length), 1)
+      await site.as(user).room(room).perform('cancel', [id])
       continue
     }
     const user = ['user:anna', 'user:ben'][below(2)]
-    const from = (24 * below(3) + below(20)) * HOUR
-    const to = from + (1 + below(4)) * HOUR
-    const planned = site.as(user).perform('plan', [from, to])
-    if (jobs.some((job) => job.user === user && job.from < to && from < job.to))
+    const room = `customer/${below(3)}`
+    const starts = below(60)
+    const ends = starts + 1 + below(4)
+    const planned = site.as(user).room(room).perform('plan', [starts, ends])
+    if (visits.some((visit) => visit.user === user && visit.starts < ends && starts < visit.ends))
       await rejected(planned, 'that time is taken')
-    else jobs.push({ id: await planned, user, from, to })
+    else visits.push({ id: await planned, user, room, starts, ends })
   }
-  const state = await site.state()
-  assert.deepEqual([invariant(state), invariant({ ...state, days: {} })], [true, false])
+  const expected = visits.filter(({ user }) => user === 'user:anna').toSorted((a, b) => a.starts - b.starts)
+  assert.deepEqual(
+    await site.as('user:anna').query('mine'),
+    expected.map(({ room, id, starts, ends }) => ({ room, id, starts, ends })),
+  )
 })
