@@ -20,6 +20,7 @@ export const internalMutations = {
     if (state.plan === 'odd') throw new Error('an odd plan')
     state.credit += credit
   },
+  write({ state }, length) { state.notes = 'x'.repeat(length) },
 }
 "#;
 
@@ -189,4 +190,22 @@ fn an_import_does_not_start_an_ended_job_again() {
 
     import(dry_run(&[]).ended_with(0).prints(&[&id, "which is not open in this cluster"]));
     assert_eq!(state(&node, "user/0"), json!({"plan": "free", "credit": 5}));
+}
+
+#[test]
+fn a_job_may_shrink_a_full_room_but_not_grow_it() {
+    let place = TestDir::new("backfill-full");
+    let node = Node::start(&place.write("app.js", USERS), &["--room-bytes-max", "2000"]);
+    join(&node.at, &["free", "paid"]);
+    node.ask(&["perform", "write", "4000", "--room", "user/1"]).ended_with(0);
+    within(|| {
+        let status = node.ask(&["status"]).stdout;
+        if status.contains("refuses users") { Ok(()) } else { Err(status) }
+    });
+
+    let write =
+        |length| node.ask(&["each", "users", "write", length, "--where", r#"{"plan": "paid"}"#, "--room", "user/0"]);
+    write("5000").ended_with(1).says(&["set aside user/1", "--room-bytes-max"]);
+    write("3000").ended_with(0).prints(&["finished: 1 succeeded"]);
+    assert_eq!(state(&node, "user/1")["notes"], "x".repeat(3000));
 }

@@ -186,6 +186,7 @@ pub struct TableWait {
 
 thread_local! {
     static TABLE_WAITS: RefCell<Vec<(usize, TableWait)>> = const { RefCell::new(Vec::new()) };
+    static SHRUNK: RefCell<Vec<(usize, RoomName)>> = const { RefCell::new(Vec::new()) };
     static REACHED: RefCell<Option<Vec<(usize, RoomName)>>> = const { RefCell::new(None) };
 }
 
@@ -197,6 +198,7 @@ pub fn collect<T>(work: impl FnOnce() -> T) -> (T, Vec<(usize, RoomName)>) {
             REACHED.set(self.0.take());
         }
     }
+    SHRUNK.with_borrow_mut(Vec::clear);
     let _before = Before(REACHED.replace(Some(Vec::new())));
     let done = work();
     (done, REACHED.take().unwrap_or_default())
@@ -206,6 +208,18 @@ pub fn collect<T>(work: impl FnOnce() -> T) -> (T, Vec<(usize, RoomName)>) {
 /// fail only for what it finds there.
 pub fn note(nth: usize, room: &RoomName) {
     REACHED.with_borrow_mut(|reached| reached.as_mut().map(|reached| reached.push((nth, room.clone()))));
+}
+
+/// Reports that the call at position `nth` of its batch is the step of a job, and has made a room smaller.
+pub fn note_shrunk(nth: usize, room: RoomName) {
+    if REACHED.with_borrow(Option::is_some) {
+        SHRUNK.with_borrow_mut(|shrunk| shrunk.push((nth, room)));
+    }
+}
+
+/// Takes the rooms that were [noted](note_shrunk) during the last [`collect`] on this thread.
+pub(crate) fn take_shrunk() -> Vec<(usize, RoomName)> {
+    SHRUNK.take()
 }
 
 /// Reports that the call at position `nth` of its batch has searched a table that is not ready.

@@ -137,6 +137,8 @@ pub struct Ran {
     pub reached: Vec<RoomName>,
     /// The rooms that its action changes.
     pub changed: Vec<RoomName>,
+    /// Those of them that it has made smaller, if it is the step of a job.
+    pub shrunk: Vec<RoomName>,
     /// The size of its room, if the call [is measured](UserCall::is_measured) and has changed that room.
     pub resize: Option<Resize>,
     /// Set if it has searched a table that was not ready.
@@ -445,6 +447,7 @@ impl<C: Container> Fork<C> {
                 seed: MethodSeed::of(seed, nth),
                 reached: Vec::new(),
                 changed,
+                shrunk: Vec::new(),
                 resize: None,
                 table_wait: waits.iter().find(|(call, _)| *call == nth).map(|(_, wait)| *wait),
             }
@@ -454,6 +457,11 @@ impl<C: Container> Fork<C> {
             // A script runs a call again if a limit has stopped it after other calls.
             if let Some(call) = ran.get_mut(nth).filter(|call| !call.reached.contains(&room)) {
                 call.reached.push(room);
+            }
+        }
+        for (nth, room) in reach::take_shrunk() {
+            if let Some(call) = ran.get_mut(nth) {
+                call.shrunk.push(room);
             }
         }
         ran

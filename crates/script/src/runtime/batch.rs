@@ -155,8 +155,12 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             if let Decision::Action(action) = &decision
                 && (reduces || self.changes_unique_tables(action))
             {
+                let weights = self.weights_before_step(&call.method, action);
                 match self.reduce_checked(action, nth, place, call.origin.node())? {
-                    Ok(()) => place = place.next(),
+                    Ok(()) => {
+                        self.note_shrunk_rooms(nth, weights);
+                        place = place.next();
+                    }
                     Err(refusal) => (decision, written) = refusal.into_decision(),
                 }
             }

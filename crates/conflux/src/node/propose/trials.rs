@@ -182,7 +182,7 @@ impl<M: Payload + Clone> Review<'_, M> {
             return Some(room_too_large(room, rooms.bytes_max()));
         }
         for room in call.changed.iter().filter(|room| call.reached.contains(room)) {
-            if is_limited && rooms.is_too_large(room) {
+            if is_limited && rooms.is_too_large(room) && !call.shrunk.contains(room) {
                 return Some(room_too_large(room, rooms.bytes_max()));
             }
         }

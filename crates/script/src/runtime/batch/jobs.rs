@@ -6,12 +6,12 @@
 
 use conflux_core::lookups::LookupError;
 use conflux_core::mutation::{EACH, FINISH, RESCHEDULE, STEP};
-use conflux_core::{Call, Decision, Failure, Index};
+use conflux_core::{Call, Decision, Failure, Index, RoomName, reach};
 
 use super::change::Mutated;
 use super::mutations::decided;
 use super::{BatchRunner, ScriptDecision, placed_decision};
-use crate::base::call::Method;
+use crate::base::call::{Action, Method};
 use crate::runtime::exports::{function, thrown};
 use crate::runtime::host::PartPosition;
 use crate::runtime::jobs::{JobCall, NextStep, StepRefusal, StoredJob, Visit, Visited, with_job};
@@ -66,6 +66,29 @@ impl<'a> BatchRunner<'_, 'a> {
         self.begin_requests(None, None)?;
         let unchanged = Mutated { edit: Edit::Properties(Vec::new()), result: String::new() };
         Ok(decided(self.action_of(called, name, &own, &unchanged, length_max)?))
+    }
+
+    /// Returns the weight of each room that `action` is about to change, if `called` is a step of the leader.
+    pub(super) fn weights_before_step(&self, called: &Method, action: &Action) -> Vec<(RoomName, u64)> {
+        if !self.reports_rooms || called.name() != STEP {
+            return Vec::new();
+        }
+        let rooms = action.in_each_room().iter().filter_map(Action::room);
+        rooms.map(|room| (room.clone(), self.weight_of(room))).collect()
+    }
+
+    /// Tells the leader which rooms a step has made smaller, so that an erasure passes in a full room. Unlike the length of a
+    /// room's JSON, its weight is known without visiting the room.
+    pub(super) fn note_shrunk_rooms(&self, nth: usize, weights_before: Vec<(RoomName, u64)>) {
+        for (room, before) in weights_before {
+            if self.weight_of(&room) < before {
+                reach::note_shrunk(nth, room);
+            }
+        }
+    }
+
+    fn weight_of(&self, room: &RoomName) -> u64 {
+        self.script.state_of(&self.state, Some(room)).weight()
     }
 
     fn find_step(&self, job: StoredJob<'_>) -> Result<NextStep, LookupError> {
