@@ -209,3 +209,18 @@ fn a_job_may_shrink_a_full_room_but_not_grow_it() {
     write("3000").ended_with(0).prints(&["finished: 1 succeeded"]);
     assert_eq!(state(&node, "user/1")["notes"], "x".repeat(3000));
 }
+
+#[test]
+fn a_job_ends_when_an_import_removes_its_room() {
+    let (place, node) = start("backfill-removed", &["odd"]);
+    let file = place.write("users.jsonl", node.ask(&["state", "--prefix", "user/"]).ended_with(0).stdout);
+    node.ask(&["each", "users", "grant", "5", "--room", "user/new"]).ended_with(1);
+
+    let dry_run = node.ask(&["import", &file, "--dry-run"]).ended_with(0);
+    let digest = dry_run.stdout.rsplit("--tested-on ").next().unwrap().trim();
+    node.ask(&["import", &file, "--tested-on", digest]).ended_with(0);
+    within(|| {
+        let status = node.ask(&["status"]).stdout;
+        if status.contains("jobs: 0 open") { Ok(()) } else { Err(status) }
+    });
+}

@@ -127,6 +127,10 @@ impl<M> JobPlans<M> {
         self.rooms.is_empty()
     }
 
+    pub(super) fn has_room(&self, room: &RoomName) -> bool {
+        self.rooms.contains_key(room)
+    }
+
     /// Starts on a new fork. Returns the rooms that must be asked again.
     pub(super) fn restart(&mut self) -> Vec<RoomName> {
         self.queue.clear();

@@ -1,7 +1,7 @@
 //! Proposes the marks of other tasks, and follows those that hold, release or put rooms.
 
 use conflux_core::sleep::Transition;
-use conflux_core::{Container, RoomName};
+use conflux_core::{Container, RoomName, agendas_since};
 use tokio::sync::oneshot;
 
 use crate::message::PutRooms;
@@ -9,6 +9,7 @@ use crate::node::mailbox::marks::Mark;
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::sleep::first_timers;
 use crate::node::propose::term::Term;
+use crate::node::propose::trials::is_awake;
 use crate::node::scheduler::Receipt;
 use crate::stop::Stop;
 
@@ -68,6 +69,7 @@ impl<C: Container> Term<C> {
 
     fn follow_put(&mut self, leadership: &Leadership<'_, C>, room: &RoomName, transition: &Transition) {
         self.planner.touch(Some(room.clone()));
+        self.list_put_jobs(leadership, room);
         self.sleep.scans.note_wake(room);
         // A read of the room, and its size, describe the state that was replaced.
         self.scheduler.rooms_mut().leave(room);
@@ -75,5 +77,22 @@ impl<C: Container> Term<C> {
             self.scheduler.enter(room, true, leadership.proposer.node.now());
             self.scheduler.rooms_mut().change(room, || state.len());
         }
+    }
+
+    /// Ends the jobs that a put has dropped. Nobody asks the room after its release if the import has removed it, or if it sleeps.
+    fn list_put_jobs(&mut self, leadership: &Leadership<'_, C>, room: &RoomName) {
+        if !self.planner.jobs.has_room(room) {
+            return;
+        }
+        let store = leadership.store();
+        let now = leadership.now();
+        let mut jobs = Vec::new();
+        if is_awake(store, room) {
+            let asked = (&[Some(room.clone())][..], false);
+            let agendas = agendas_since(&**store.container(), store.state(), asked, &[], now.stamps.elapsed);
+            jobs.extend(agendas.into_iter().flat_map(|agenda| agenda.jobs));
+        }
+        self.planner.jobs.update(room, jobs, leadership.handed_in, now);
+        self.planner.jobs.pause(room, now);
     }
 }
