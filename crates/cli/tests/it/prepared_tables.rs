@@ -145,3 +145,11 @@ fn rows_that_were_prepared_during_a_sweep_do_not_outlive_it() {
     let mismatches = metrics.lines().find(|line| line.starts_with("conflux_tables_mismatches_total"));
     assert!(mismatches.is_some_and(|line| line.ends_with(" 0")), "{mismatches:?}");
 }
+
+#[test]
+fn an_uploaded_script_without_rules_has_its_guard_checked() {
+    let place = TestDir::new("uploaded-guard");
+    let node = Node::start(&place.write("app.js", APP), &[]);
+    let (status, text) = upgrade(&node, &format!("{APP}export const beforeMutation = 1"));
+    assert!(status >= 400 && text.contains("must be one function"), "{status}: {text}");
+}
