@@ -281,9 +281,9 @@ declare namespace conflux {
     readonly claims: Claims | null
     /**
      * Queues a method of another room, which runs after this one, for the same caller and on the state before the call. All actions are
-     * then applied together. If one method rejects or fails, so does the call. A call runs at most one method in each room.
+     * then applied together. If one method rejects or fails, so does the call. A method must be the call's only function in its room.
      *
-     * A script may run several mutations in one room, including its own. Each gets the state that the earlier one has left.
+     * A script may also queue mutations, even several in one room or in its own. Each gets the state that the earlier one has left.
      */
     also<Name extends string, Method extends MethodName<Target<Name>>>(
       room: Reachable<Name>,
