@@ -133,7 +133,7 @@ pub mod tables {
 /// The parts of lookups that nodes and runtimes share.
 #[doc(hidden)]
 pub mod lookups {
-    pub use crate::api::lookup::{COUNT_ROWS_MAX, FIND_ROWS_MAX, IndexScan, LookupMistake, ValueRange};
+    pub use crate::api::lookup::{COUNT_ROWS_MAX, FIND_BYTES_MAX, FIND_ROWS_MAX, IndexScan, LookupMistake, ValueRange};
     pub use crate::api::table_reader::{AwakeRooms, FoundRow, LookupError, Seeker, TableReader, with_reader};
     pub use crate::api::unique::{UniqueRule, broken_rule};
 }

@@ -56,7 +56,7 @@ impl CopyReader {
 
 impl TableReader for CopyReader {
     fn find(&self, call: &Seeker, scan: &IndexScan<'_>) -> Result<Vec<FoundRow>, LookupError> {
-        self.answer(call, scan, |rows, database| rows.find(database, scan))
+        self.answer(call, scan, |rows, database| rows.find(database, scan))?
     }
 
     fn count(&self, call: &Seeker, scan: &IndexScan<'_>) -> Result<usize, LookupError> {

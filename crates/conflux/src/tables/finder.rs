@@ -212,7 +212,7 @@ impl Finder {
 
 impl TableReader for Finder {
     fn find(&self, call: &Seeker, scan: &IndexScan<'_>) -> Result<Vec<FoundRow>, LookupError> {
-        self.answer(call, scan, |rows, database| rows.find(database, scan))
+        self.answer(call, scan, |rows, database| rows.find(database, scan))?
     }
 
     fn count(&self, call: &Seeker, scan: &IndexScan<'_>) -> Result<usize, LookupError> {

@@ -53,7 +53,7 @@ impl ScratchReader {
 
 impl TableReader for ScratchReader {
     fn find(&self, call: &Seeker, scan: &IndexScan<'_>) -> Result<Vec<FoundRow>, LookupError> {
-        self.answer(call, scan, |rows, database| rows.find(database, scan)).map_err(|it| it.for_lookup(scan.table))
+        self.answer(call, scan, |rows, database| rows.find(database, scan)).map_err(|it| it.for_lookup(scan.table))?
     }
 
     fn count(&self, call: &Seeker, scan: &IndexScan<'_>) -> Result<usize, LookupError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use conflux_core::lookups::{FoundRow, IndexScan, UniqueRule};
+use conflux_core::lookups::{FoundRow, IndexScan, LookupError, UniqueRule};
 use conflux_core::tables::Replacement;
 use conflux_core::{Index, RoomScope, Table};
 use serde_json::{Map, Value};
@@ -123,7 +123,7 @@ impl OverlayTable {
         fn clear(&Database) -> Result<(), TableFault>;
         fn restore(&Database, &str) -> Result<(), TableFault>;
         fn replace(&Database, &str, Replacement) -> Result<(), TableFault>;
-        fn find(&Database, &IndexScan<'_>) -> Result<Vec<FoundRow>, TableFault>;
+        fn find(&Database, &IndexScan<'_>) -> Result<Result<Vec<FoundRow>, LookupError>, TableFault>;
         fn count(&Database, &IndexScan<'_>) -> Result<usize, TableFault>;
     }
 }

@@ -9,6 +9,9 @@ use crate::api::tables::Table;
 /// `find` fails if more rows match, unless the lookup has a limit.
 pub const FIND_ROWS_MAX: usize = 1000;
 
+/// `find` fails if its rows are larger.
+pub const FIND_BYTES_MAX: usize = 8 << 20;
+
 /// `count` fails if more rows match, unless the lookup has a limit.
 pub const COUNT_ROWS_MAX: usize = 10_000;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use crate::api::lookup::{COUNT_ROWS_MAX, FIND_ROWS_MAX, IndexScan, Lookup, LookupMistake};
+use crate::api::lookup::{COUNT_ROWS_MAX, FIND_BYTES_MAX, FIND_ROWS_MAX, IndexScan, Lookup, LookupMistake};
 use crate::api::table_rows::{Replacement, set_room_ids};
 use crate::api::tables::Table;
 use crate::base::failure::Failure;
@@ -68,6 +68,9 @@ pub enum LookupError {
     /// More rows match than a lookup may return or count.
     #[error("more than {rows_max} rows of the table {table:?} match: add a condition, or set a limit")]
     TooManyRows { table: String, rows_max: usize },
+    /// The matching rows are larger than a lookup may return.
+    #[error("the rows have more than {FIND_BYTES_MAX} bytes: add a condition, or lower the limit")]
+    LargeRows,
     /// The tables cannot answer yet. The leader discards the run, whatever the call does next.
     #[error("the table {table:?} is not ready")]
     NotReady { table: String },

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conflux_core::lookups::{FoundRow, LookupError, Seeker};
+use conflux_core::lookups::{FIND_BYTES_MAX, FoundRow, LookupError, Seeker};
 use conflux_core::reach::NEEDS_ROOMS;
 use conflux_core::{Lookup, Table, plain_json};
 use rquickjs::{Ctx, Object};
@@ -11,9 +11,6 @@ use crate::base::barrier;
 use crate::draft::types::Drafts;
 use crate::runtime::reach::Reaching;
 use crate::world::watchdog::ScriptWatchdog;
-
-/// The size limit of the JSON of the rows that one `find` returns.
-const ROWS_BYTES_MAX: usize = 8 << 20;
 
 /// The reason why a script's lookup has no result.
 #[derive(Debug, thiserror::Error)]
@@ -24,8 +21,6 @@ enum SearchError {
     OutsideCall,
     #[error("its arguments cannot be read: {0}")]
     Unreadable(#[from] serde_json::Error),
-    #[error("the rows have more than {ROWS_BYTES_MAX} bytes of JSON: add a condition, or lower the limit")]
-    LargeRows,
     #[error(transparent)]
     Lookup(#[from] LookupError),
 }
@@ -58,15 +53,16 @@ fn count(seeker: &Seeker, tables: &[Table], lookup: &Lookup) -> Result<Found, Se
     Ok(Found { row_count, json: row_count.to_string() })
 }
 
-fn json_of(rows: Vec<FoundRow>) -> Result<String, SearchError> {
+/// The reader has limited only the texts of the rows, to which JSON adds the names and escapes.
+fn json_of(rows: Vec<FoundRow>) -> Result<String, LookupError> {
     let mut json = String::from("[");
     for (nth, row) in rows.into_iter().enumerate() {
         if nth > 0 {
             json.push(',');
         }
         json.push_str(&serde_json::to_string(&row).expect("JSON can be written to memory"));
-        if json.len() >= ROWS_BYTES_MAX {
-            return Err(SearchError::LargeRows);
+        if json.len() >= FIND_BYTES_MAX {
+            return Err(LookupError::LargeRows);
         }
     }
     json.push(']');

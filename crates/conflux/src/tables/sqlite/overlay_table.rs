@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use conflux_core::lookups::{FoundRow, IndexScan};
+use conflux_core::lookups::{FIND_BYTES_MAX, FoundRow, IndexScan, LookupError};
 use conflux_core::tables::Replacement;
 use conflux_core::{ColumnType, Table};
 use rusqlite::types::Value as SqlValue;
@@ -149,15 +149,24 @@ impl OverlayTable {
         Ok(())
     }
 
+    /// Returns the rows of a scan. The inner error leaves the overlay usable.
     pub(in crate::tables) fn find(
         &mut self,
         database: &Database,
         scan: &IndexScan<'_>,
-    ) -> Result<Vec<FoundRow>, TableFault> {
+    ) -> Result<Result<Vec<FoundRow>, LookupError>, TableFault> {
         let mut statement = self.statement(database, scan, ScanOutput::Rows)?;
         let mut rows = statement.query(params_from_iter(parameters(scan)))?;
         let mut found = Vec::new();
+        let mut bytes = 0;
         while let Some(row) = rows.next()? {
+            for nth in 0..self.table.column_names().count() {
+                bytes += row.get_ref_unwrap(nth).as_bytes().map_or(0, <[u8]>::len);
+            }
+            // A job reads one row at a time, and must not stop at a large one.
+            if bytes > FIND_BYTES_MAX && scan.limit > 1 {
+                return Ok(Err(LookupError::LargeRows));
+            }
             let declared = self.table.keys.iter().chain(&self.table.fields).map(|(_, column_type)| *column_type);
             let types = [ColumnType::Text].into_iter().chain(declared);
             let cells = self.table.column_names().zip(types).enumerate().map(|(nth, (name, column_type))| {
@@ -166,7 +175,7 @@ impl OverlayTable {
             });
             found.push(FoundRow::from_iter(cells));
         }
-        Ok(found)
+        Ok(Ok(found))
     }
 
     pub(in crate::tables) fn count(&mut self, database: &Database, scan: &IndexScan<'_>) -> Result<usize, TableFault> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use conflux_core::lookups::{AwakeRooms, FoundRow, IndexScan};
+use conflux_core::lookups::{AwakeRooms, FIND_BYTES_MAX, FoundRow, IndexScan, LookupError};
 use conflux_core::tables::Replacement;
 use conflux_core::{ColumnType, Failure, Index, Random, RoomName, Table};
 use serde_json::{Value, json};
@@ -301,7 +301,7 @@ impl Model {
         let table = self.overlay.table(&self.database, "items").unwrap();
         table.follow_call(&self.database, &run, &rooms).unwrap();
 
-        let found = table.rows.find(&self.database, &scan).unwrap();
+        let found = table.rows.find(&self.database, &scan).unwrap().unwrap();
         let count = table.rows.count(&self.database, &scan).unwrap();
         let wanted = evaluate(&world.beside(state), &scan);
         if found == wanted && count == wanted.len() {
@@ -394,6 +394,24 @@ fn a_condition_finds_the_row_that_was_written_with_its_value() {
             }
         }
     }
+}
+
+#[test]
+fn large_rows_are_refused_unless_the_scan_takes_only_one() {
+    let (database, schema) = open(Table::new("notes", "").column("body", ColumnType::Text)).unwrap();
+    let table = &schema.tables[0];
+    database.attach_overlay().unwrap();
+    let mut overlay = OverlayTable::create(&database, table, schema.integers()).unwrap();
+    for (room, length) in [("a", FIND_BYTES_MAX / 2), ("b", FIND_BYTES_MAX / 2), ("c", FIND_BYTES_MAX)] {
+        let rows = vec![(Vec::new(), vec![Value::from("x".repeat(length))])];
+        overlay.replace(&database, room, Replacement { prefix: Vec::new(), rows }).unwrap();
+    }
+    let mut find = |is_reversed: bool, limit: usize| {
+        let scan = IndexScan { table, index: &[], equal: Vec::new(), range: UNBOUNDED, is_reversed, limit };
+        overlay.find(&database, &scan).unwrap().map(|rows| rows.len())
+    };
+    assert!(matches!(find(false, 2), Err(LookupError::LargeRows)));
+    assert!(matches!(find(true, 1), Ok(1)));
 }
 
 #[test]
