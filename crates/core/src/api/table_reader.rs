@@ -71,6 +71,9 @@ pub enum LookupError {
     /// The matching rows are larger than a lookup may return.
     #[error("the rows have more than {FIND_BYTES_MAX} bytes: add a condition, or lower the limit")]
     LargeRows,
+    /// A call adds more unique values than the leader checks.
+    #[error("the call adds more than {values_max} unique values: divide its work into several calls")]
+    TooManyValues { values_max: usize },
     /// The tables cannot answer yet. The leader discards the run, whatever the call does next.
     #[error("the table {table:?} is not ready")]
     NotReady { table: String },

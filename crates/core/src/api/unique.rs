@@ -13,6 +13,9 @@ use crate::base::bugs::{self, Bug};
 use crate::base::failure::Failure;
 use crate::base::room::RoomName;
 
+/// One call may add this many values. Each needs a lookup, and no time limit can interrupt the check.
+const ADDED_VALUES_MAX: usize = 10_000;
+
 /// One `unique` of a table.
 #[derive(Clone, Debug)]
 pub struct UniqueRule {
@@ -111,7 +114,7 @@ fn names_of<'a>(table: &'a Table, unique: &'a UniqueColumns) -> impl Iterator<It
 /// Returns the first rule that an action has broken in one of its `rooms`. `after` has the state after the whole action.
 ///
 /// # Errors
-/// Fails if a lookup does.
+/// Fails if a lookup does, or if the action adds too many values.
 pub fn broken_rule<'a>(
     rules: &'a [UniqueRule],
     before: &(dyn AwakeRooms + 'static),
@@ -119,13 +122,18 @@ pub fn broken_rule<'a>(
     rooms: &[&RoomName],
 ) -> Result<Option<&'a UniqueRule>, LookupError> {
     let rooms = if bugs::is(Bug::UniqueSkipsQueued) { rooms.get(..1).unwrap_or_default() } else { rooms };
+    let mut added = Vec::new();
     for rule in rules {
         for room in rooms.iter().filter(|room| rule.table.has_rows_of(room) && after.rooms.contains(room)) {
-            for value in rule.added_values(before, &*after.rooms, room)? {
-                if after.row_count(&rule.scan(value))? > 1 {
-                    return Ok(Some(rule));
-                }
+            added.extend(rule.added_values(before, &*after.rooms, room)?.into_iter().map(|value| (rule, value)));
+            if added.len() > ADDED_VALUES_MAX {
+                return Err(LookupError::TooManyValues { values_max: ADDED_VALUES_MAX });
             }
+        }
+    }
+    for (rule, value) in added {
+        if after.row_count(&rule.scan(value))? > 1 {
+            return Ok(Some(rule));
         }
     }
     Ok(None)
@@ -254,6 +262,18 @@ mod tests {
         assert!(!is_broken_by(json!({"a": [{"handle": "y"}], "b": [{"handle": "x"}]})));
         assert!(!is_broken_by(json!({"b": [{"handle": "x"}]})));
         assert!(is_broken_by(json!({"a": [{"handle": "x"}], "b": [{"handle": "x"}]})));
+    }
+
+    #[test]
+    fn too_many_values_fail_before_the_first_lookup() {
+        let rules = [rule(&["age"])];
+        let check = |count: usize| {
+            let rows = Vec::from_iter((0..count).map(|age| json!({"age": age})));
+            let seeker = Seeker { rooms: Arc::new(state(json!({"a": rows}))), nth: 0 };
+            broken_rule(&rules, &state(json!({})), &seeker, &[&room("a")]).unwrap_err()
+        };
+        assert!(matches!(check(ADDED_VALUES_MAX), LookupError::NoReader));
+        assert!(matches!(check(ADDED_VALUES_MAX + 1), LookupError::TooManyValues { .. }));
     }
 
     #[cfg(feature = "bugs")]
