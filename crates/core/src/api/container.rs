@@ -264,6 +264,9 @@ pub trait Container: Send + Sync + 'static {
     /// The default implementation handles one call at a time. A container with an external runtime overrides it to
     /// enter that runtime once per batch. An implementation may stop early (see [`Decided::damaged`] and
     /// [`ACTION_BYTES_MAX`]), but must decide at least one call of a non-empty batch.
+    ///
+    /// The check of [unique columns](Table::unique) is part of this method. A wrapper around [`Rooms`](crate::Rooms) that
+    /// overrides it must therefore pass the calls to the `decide_batch` of those rooms.
     fn decide_batch(
         &self,
         state: &mut Self::State,
