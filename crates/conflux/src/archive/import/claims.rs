@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use conflux_core::{Container, RoomName, RoomScope};
+use conflux_core::{Container, RoomScope};
 
 use super::importer::Importer;
 use super::lines::ImportError;
@@ -30,7 +30,7 @@ impl<C: Container> Importer<C> {
         let kinds = BTreeSet::from_iter(claims.iter().map(|claim| claim.rule.table.kind.as_deref()));
         let imports = self.target.holds.all().iter().filter(|hold| hold.import.is_some());
         let mut earlier = imports.take_while(|hold| hold.scope != self.options.source.scope);
-        match earlier.find(|hold| kinds.iter().any(|kind| may_have_kind(&hold.scope, *kind))) {
+        match earlier.find(|hold| kinds.iter().any(|kind| kind.is_none_or(|kind| hold.scope.includes_kind(kind)))) {
             Some(hold) => Err(ImportError::Refused(format!(
                 "the unfinished import of the rooms {} (hold {}) may put the same unique values: finish that import first",
                 hold.scope,
@@ -39,10 +39,6 @@ impl<C: Container> Importer<C> {
             None => Ok(()),
         }
     }
-}
-
-fn may_have_kind(scope: &RoomScope, kind: Option<&str>) -> bool {
-    kind.is_none_or(|kind| scope.overlaps(&RoomScope::new([format!("{kind}/")], RoomName::new(kind).ok())))
 }
 
 /// Fails if a room outside `scope` has one of the values. The rows are at least as new as this node's state.
