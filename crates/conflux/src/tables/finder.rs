@@ -174,7 +174,7 @@ impl Finder {
         pinned: &mut Option<PinnedCopy>,
         log: &mut ChangeLog,
     ) -> Result<(), OverlayError> {
-        if !self.is_usable(reading, log.since()) {
+        if !self.is_usable(reading.state().1, log.since()) {
             return Err(OverlayError::Behind);
         }
         let versions = reading.versions();
@@ -192,9 +192,8 @@ impl Finder {
         Ok(())
     }
 
-    /// Returns whether the rows of a turn belong to the fork's code, and lack only changes after the index `since`.
-    fn is_usable(&self, reading: &Reading, since: Index) -> bool {
-        let (_, (index, resets)) = reading.state();
+    /// Returns whether the rows of a version belong to the fork's code, and lack only changes after the index `since`.
+    fn is_usable(&self, (index, resets): (Index, u64), since: Index) -> bool {
         (index >= since && resets >= self.resets) || bugs::is(Bug::PinOfEarlierCode)
     }
 

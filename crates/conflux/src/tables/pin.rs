@@ -31,12 +31,12 @@ impl PinnedCopy {
 pub(super) struct PinSlot {
     /// A lookup holds the lock while it runs.
     pub(super) pinned: Mutex<Option<PinnedCopy>>,
-    /// This is locked during a turn, and held until the copy of that turn is in its place.
+    /// This is locked during a turn, or before the settled rows are opened. It is held until that copy is in its place.
     pub(super) opening: Mutex<()>,
 }
 
 impl PinSlot {
-    /// Closes the pinned copy. No other appears for as long as the caller keeps its turn. Blocks.
+    /// Closes the pinned copy. No other appears for as long as the caller keeps its turn, and the rows are not settled. Blocks.
     pub(super) fn release(&self) {
         let _none_opens = lock(&self.opening);
         *lock(&self.pinned) = None;

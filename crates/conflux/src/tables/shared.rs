@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use conflux_core::lookups::AwakeRooms;
 use conflux_core::{Index, panics};
 use serde_json::{Map, Value, json};
 use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
@@ -546,19 +547,26 @@ impl Tables {
     }
 }
 
-/// The state of the rows that an operator's statement reads.
+/// The state of the rows that a further connection reads.
 struct Inspected {
     index: Index,
     /// How often the state was replaced as a whole.
     resets: u64,
     schema: Arc<Schema>,
     building: TableSet,
+    /// See [`Versions`].
+    serial: u64,
+    /// It is `None` if the container makes no lookups.
+    rooms: Option<Arc<dyn AwakeRooms>>,
 }
 
 impl Inspected {
     fn of(copy: &Copy) -> Option<Inspected> {
-        let (index, resets) = copy.state.as_ref()?.version;
-        Some(Inspected { index, resets, schema: copy.versions.schema.clone(), building: copy.building })
+        let state = copy.state.as_ref()?;
+        let (index, resets) = state.version;
+        let schema = copy.versions.schema.clone();
+        let rooms = state.source.awake_rooms();
+        Some(Inspected { index, resets, schema, building: copy.building, serial: copy.versions.serial, rooms })
     }
 }
 

@@ -144,6 +144,9 @@ impl Finder {
         if !has_missed && !self.is_outdated() {
             return RENEWAL_PAUSE;
         }
+        if self.pin_first_copy(since, wake).await.is_some() {
+            return RENEWAL_PAUSE;
+        }
         let Some(reading) = self.usable_turn(since).await else {
             lock(&self.state).has_missed |= has_missed;
             return COMMIT_PAUSE;
@@ -162,6 +165,24 @@ impl Finder {
         RENEWAL_PAUSE
     }
 
+    /// Pins the rows of the last pass, if there is no copy. Calls are waiting then, and slow selects could delay a turn beyond
+    /// their patience. After `None`, the attempt with a turn reports any fault.
+    async fn pin_first_copy(self: &Arc<Self>, since: Index, wake: &Arc<Notify>) -> Option<()> {
+        if !self.tables.has_file() || self.tables.is_closing() || lock(&self.tables.pin_slot.pinned).is_some() {
+            return None;
+        }
+        let version = self.tables.settled_version().filter(|version| self.is_usable(*version, since))?;
+        let finder = self.clone();
+        let leader = wake.clone();
+        let pin = move || -> Option<()> {
+            let _opening = lock(&finder.tables.pin_slot.opening);
+            let mut pinned = finder.tables.pin_without_turn(version)?;
+            finder.prepare(&mut pinned, version.0).ok()?;
+            finder.announce(pinned, version.0, &leader).then_some(())
+        };
+        process::off_task(pin).await.ok()?
+    }
+
     /// Returns whether the writer has left the pinned rows of a file behind.
     fn is_outdated(&self) -> bool {
         let serial = self.tables.last_pass().serial;
@@ -170,7 +191,7 @@ impl Finder {
 
     /// Returns a turn whose rows lack only changes after the index `since`. Asks for a pass if that would give such rows.
     async fn usable_turn(&self, since: Index) -> Option<Reading> {
-        let is_usable = |reading: &Reading| !self.tables.is_closing() && self.is_usable(reading, since);
+        let is_usable = |reading: &Reading| !self.tables.is_closing() && self.is_usable(reading.state().1, since);
         if let Some(reading) = self.tables.read().await.filter(is_usable) {
             return Some(reading);
         }
@@ -196,30 +217,36 @@ impl Finder {
 
     /// Replaces the pinned copy with the rows of a turn. Blocks.
     fn pin(&self, reading: Reading, wake: &Notify) -> Result<(), TableFault> {
-        let slot = &self.tables.pin_slot;
-        let _opening = lock(&slot.opening);
+        let _opening = lock(&self.tables.pin_slot.opening);
         let (_, (index, _)) = reading.state();
         let mut pinned = reading.pin()?;
         let is_journal_long = reading.database().is_some_and(Database::is_journal_long);
         // Only the restart of the journal needs the turn any longer.
         let turn = is_journal_long.then_some(reading);
         self.prepare(&mut pinned, index)?;
+        if !self.announce(pinned, index, wake) {
+            return Ok(());
+        }
+        turn.map_or(Ok(()), |turn| self.free_journal(turn))
+    }
 
+    /// Gives the lookups a copy with the rows at `index`. Returns `false` if the fork has ended.
+    fn announce(&self, pinned: PinnedCopy, index: Index, wake: &Notify) -> bool {
         let earlier = {
             let mut state = lock(&self.state);
             if state.is_ended {
-                return Ok(());
+                return false;
             }
             if let Some(log) = &mut state.log {
                 log.forget_until(index);
             }
             state.announcements += 1;
             state.has_warned = false;
-            lock(&slot.pinned).replace(pinned)
+            lock(&self.tables.pin_slot.pinned).replace(pinned)
         };
         wake.notify_one();
         drop(earlier);
-        turn.map_or(Ok(()), |turn| self.free_journal(turn))
+        true
     }
 
     /// Lets the tables that are in use catch up with the last run, which spares the leader's task that work.
@@ -263,5 +290,74 @@ impl Finder {
         if !std::mem::replace(&mut state.has_warned, true) {
             tracing::warn!("lookups wait, because the tables cannot be opened for them: {fault}");
         }
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "tables")]
+mod tests {
+    use conflux_core::{Container, Context, InRoom, Lookup, Never, Rooms, Table};
+
+    use super::*;
+    use crate::{FileDisk, MemoryChannel, Node, PerformError};
+
+    /// Each call appends the number of all earlier calls.
+    struct Tickets;
+
+    impl Container for Tickets {
+        type State = Vec<u64>;
+        type Method = u64;
+        type Action = u64;
+        type Rejection = Never;
+
+        fn initial(&self) -> Vec<u64> {
+            Vec::new()
+        }
+
+        fn decide(&self, _: &Vec<u64>, _: u64, context: &Context<'_>) -> Result<Option<u64>, Never> {
+            Ok(Some(context.count(&Lookup::new("tickets")) as u64))
+        }
+
+        fn reduce(&self, tickets: &mut Vec<u64>, ticket: &u64, _: &Context<'_>) {
+            tickets.push(*ticket);
+        }
+
+        fn tables(&self) -> Vec<Table> {
+            vec![Table::new("tickets", "$place")]
+        }
+    }
+
+    /// Repeats a call that a stalled machine has kept from its table.
+    async fn draw(node: &Node<Rooms<Tickets>>, room: &RoomName) {
+        for _ in 0..30 {
+            match node.perform(InRoom::new(room, 0_u64)).await {
+                Ok(_) => return,
+                Err(PerformError::NeverProposed { .. }) => {}
+                Err(error) => panic!("{error}"),
+            }
+        }
+        panic!("the table stays unready");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_lookup_after_an_idle_time_needs_no_turn() {
+        let directory = tempfile::tempdir().unwrap();
+        let builder = Node::builder(Rooms::new(Tickets), "a").cluster_size(1).channel(MemoryChannel::new());
+        let builder = builder.disk(FileDisk::new(directory.path())).default_deadline(Duration::from_secs(60));
+        let node = builder.open().await.unwrap();
+        let room = RoomName::new("a").unwrap();
+        draw(&node, &room).await;
+
+        let tables = node.core().node.tables.clone();
+        let is_pinned = || lock(&tables.pin_slot.pinned).is_some();
+        while is_pinned() {
+            tokio::time::sleep(RENEWAL_PAUSE).await;
+        }
+        let turn = tables.read_current(Duration::from_secs(60)).await.unwrap();
+        draw(&node, &room).await;
+        draw(&node, &room).await;
+        drop(turn);
+        assert_eq!(node.linearizable_state().await.unwrap().get(&room), Some(&vec![0, 1, 2]));
+        node.close().await;
     }
 }

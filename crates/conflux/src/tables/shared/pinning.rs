@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use conflux_core::Index;
 
+use crate::tables::locking::lock;
 use crate::tables::overlay::{Base, Overlay, RoomsAt};
 use crate::tables::pin::PinnedCopy;
 use crate::tables::results::{BEHIND, SqlError, TableFault};
-use crate::tables::shared::{Reading, Tables, WriterProgress};
+use crate::tables::shared::{Inspected, Reading, Tables, WriterProgress};
 use crate::tables::source::RowSource;
 use crate::tables::sqlite::Database;
 
@@ -25,6 +26,21 @@ impl Tables {
 
     pub(in crate::tables) fn last_pass(&self) -> WriterProgress {
         *self.progress.borrow()
+    }
+
+    /// Returns the version of the state whose rows the file has, unless they may change.
+    pub(in crate::tables) fn settled_version(&self) -> Option<(Index, u64)> {
+        lock(&self.settled).as_ref().map(|rows| (rows.index, rows.resets))
+    }
+
+    /// Pins the rows that the file has at `version`. Returns `None` if it has others, if a pass runs meanwhile, or if anything
+    /// else is wrong. Blocks.
+    pub(in crate::tables) fn pin_without_turn(&self, version: (Index, u64)) -> Option<PinnedCopy> {
+        let before = lock(&self.settled).clone().filter(|rows| (rows.index, rows.resets) == version)?;
+        let database = Database::snapshot(self.path.as_deref()?).ok()?;
+        let after = lock(&self.settled).clone().filter(|after| Arc::ptr_eq(&before, after))?;
+        let overlay = Overlay::attach(&database, after.base().ok()?).ok()?;
+        Some(PinnedCopy { database: Some(database), overlay, serial: after.serial })
     }
 
     /// Like [`read`](Self::read), but only if the turn is free now.
@@ -56,6 +72,14 @@ impl Tables {
     }
 }
 
+impl Inspected {
+    fn base(&self) -> Result<Base, TableFault> {
+        let rooms = self.rooms.clone().ok_or_else(|| "the container makes no lookups".to_owned())?;
+        let state = Some(RoomsAt { index: self.index, rooms });
+        Ok(Base { schema: self.schema.clone(), building: self.building, state })
+    }
+}
+
 impl Reading {
     pub(in crate::tables) fn source(&self) -> &dyn RowSource {
         &*self.copy.state.as_ref().expect("only tables with a state can be read").source
@@ -75,10 +99,7 @@ impl Reading {
 
     /// Describes the rows for an overlay.
     pub(in crate::tables) fn base(&self) -> Result<Base, TableFault> {
-        let rooms = self.source().awake_rooms().ok_or_else(|| "the container makes no lookups".to_owned())?;
-        let (_, (index, _)) = self.state();
-        let state = Some(RoomsAt { index, rooms });
-        Ok(Base { schema: self.copy.versions.schema.clone(), building: self.copy.building, state })
+        Inspected::of(&self.copy).expect("only tables with a state can be read").base()
     }
 
     /// Pins the rows, with an empty overlay. Without a file, that replaces any other overlay. Blocks.
