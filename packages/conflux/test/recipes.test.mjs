@@ -284,8 +284,10 @@ await site.close()`,
 
 test("the guide's backfill moves the notes of each user to a new kind", async (t) => {
   const split = section('dividing', 'Split a kind')
-  const userWith = (notes) => ({ version: 1, state: { name: '', notes } })
-  const rooms = { 'user/anna': userWith(['tea', 'cake']), 'user/ben': userWith([]) }
+  const rooms = {
+    'user/anna': { version: 1, state: { name: '', notes: ['tea', 'cake'] } },
+    'user/ben': { version: 1, state: { name: '', notes: [] } },
+  }
   const site = await siteOf(t, blockOf(split, 'js'), { rooms })
   const [table, mutation] = blockOf(split, 'sh').trim().split(' ').slice(2)
   assert.equal((await site.room('user/anna').each(table, {}, mutation)).rooms, 2)
