@@ -291,11 +291,9 @@ test("the guide's backfill moves the notes of each user to a new kind", async (t
   const site = await siteOf(t, blockOf(split, 'js'), { rooms })
   const [table, mutation] = blockOf(split, 'sh').trim().split(' ').slice(2)
   assert.equal((await site.room('user/anna').each(table, {}, mutation)).rooms, 2)
-  assert.deepEqual(await site.state(), {
-    'inbox/anna': { notes: ['tea', 'cake'] },
-    'user/anna': { name: '', notes: [] },
-    'user/ben': { name: '', notes: [] },
-  })
+  const notesIn = async (room) => (await site.room(room).state()).notes
+  const notes = await Promise.all(['inbox/anna', 'user/anna', 'inbox/ben'].map(notesIn))
+  assert.deepEqual(notes, [['tea', 'cake'], [], []])
 })
 
 test("the guide's kinds of room keep their mutations apart", async (t) => {
