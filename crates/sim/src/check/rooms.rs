@@ -35,7 +35,7 @@ impl RoomDigests {
         let before = std::mem::replace(self, RoomDigests::of(container, state)).0;
         let mut others = before.keys().chain(self.0.keys()).filter(|name| !rooms.contains(&Some((*name).clone())));
         let changed = others.find(|name| before.get(*name) != self.0.get(*name));
-        let own = in_room(rooms[0].as_ref());
+        let own = in_room(rooms.first().and_then(Option::as_ref));
         hold!(Rooms, changed.is_none(), "the action at {index}{own} also changed the state{}", in_room(changed))
     }
 }
