@@ -130,7 +130,7 @@ fn a_follower_shows_a_job_also_after_an_election() {
     let listed_job = |nodes: &[Node]| {
         within(|| {
             let status = nodes[position_of(nodes, "follower")].ask(&["status", "--json"]);
-            let job = status.answers()[0]["jobs"]["listed"][0].clone();
+            let job = status.answers()[0][0]["jobs"]["listed"][0].clone();
             if job.is_null() { Err(status.stdout) } else { Ok(job) }
         })
     };
