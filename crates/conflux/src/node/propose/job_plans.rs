@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::node::health::jobs::JobState;
 use crate::node::propose::job_board::JobBoard;
 use crate::node::propose::plan::Now;
-use crate::node::propose::timer_budget::next_pause;
+use crate::node::propose::timer_budget::{RateLimit, next_pause};
 
 /// A job gets at least this many places in a batch, so that a small one needs few turns.
 const STRIDE_MIN: usize = 4;
@@ -81,8 +81,10 @@ struct RoomJobs<M> {
     jobs: BTreeMap<String, JobPlan<M>>,
     /// Whether the jobs may run. They may not while the room is held, or has yet to be asked on this fork.
     may_run: bool,
-    /// The room's place in the queue: its last turn, or the end of its payers' debt.
+    /// The room's place in the queue: its last turn, or the end of its payers' debt or of its wait for `endings`.
     turn_at: Instant,
+    /// Limits how often jobs end, because each end may start another job. Those that end together count once.
+    endings: RateLimit,
     /// The id of the job that has had the last turn.
     served_last: String,
     /// The keys under which the room is indexed.
@@ -169,6 +171,7 @@ impl<M> JobPlans<M> {
             jobs: BTreeMap::new(),
             may_run: true,
             turn_at: now.instant,
+            endings: RateLimit::default(),
             served_last: String::new(),
             at: None,
             time_ms: None,
@@ -182,6 +185,9 @@ impl<M> JobPlans<M> {
             };
             self.board.show(room, plan.progress());
             of_room.jobs.insert(id, plan);
+        }
+        if earlier.values().any(|plan| !plan.has_ended) {
+            of_room.count_ending(now.instant);
         }
         for (id, plan) in earlier {
             if !plan.has_ended {
@@ -346,6 +352,17 @@ impl<M> JobPlans<M> {
 }
 
 impl<M> RoomJobs<M> {
+    /// Counts that jobs have ended, and delays the room's next turn if that happens too often.
+    fn count_ending(&mut self, now: Instant) {
+        // Callers can cancel jobs at any rate, which must not add up to a long wait.
+        if self.endings.delay(now).is_none() {
+            self.endings.spend(now);
+        }
+        if let Some(delay) = self.endings.delay(now) {
+            self.turn_at = self.turn_at.max(now + delay);
+        }
+    }
+
     /// Divides up to `most` steps among the due jobs, beginning behind the one that was served last.
     fn take_turn(&mut self, room: &RoomName, most: usize, now: Now) -> Vec<Stride<M>> {
         let last = self.served_last.as_str();
@@ -369,5 +386,45 @@ impl<M> RoomJobs<M> {
             self.served_last.clone_from(&stride.id);
         }
         strides
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use conflux_core::Stamps;
+
+    use super::*;
+
+    fn job(id: usize, due_ms: u64) -> Job<()> {
+        let progress = JobProgress { id: id.to_string(), ..JobProgress::default() };
+        let method: JobCalls<()> = Arc::new(|_: usize, _: Option<&str>| ());
+        Job { progress, due_ms: Some(due_ms), is_finishing: false, calls_max: 1, method }
+    }
+
+    fn has_turn(plans: &mut JobPlans<()>, now: Now) -> bool {
+        !plans.take_due(now, STRIDE_MIN, |_| Ok(usize::MAX)).is_empty()
+    }
+
+    #[test]
+    fn only_the_ends_of_jobs_have_a_rate_limit() {
+        let room = RoomName::new("shop").unwrap();
+        let mut plans = JobPlans::new(JobBoard::default());
+        let now = Now { instant: Instant::now(), stamps: Stamps::default(), is_time_ahead: false };
+        for _ in 0..2_000 {
+            plans.update(&room, vec![job(0, 0)], 0, now);
+            assert!(has_turn(&mut plans, now));
+        }
+
+        // Each job ends in the action that starts the next one.
+        for id in 1..2_000 {
+            plans.update(&room, vec![job(id, 0)], 0, now);
+            plans.commit(0);
+            assert_eq!(has_turn(&mut plans, now), id < 1_000, "job {id}");
+        }
+        let pause = Duration::from_millis(10);
+        assert_eq!(plans.until_due(now), Some(pause));
+        assert!(has_turn(&mut plans, Now { instant: now.instant + pause, ..now }));
     }
 }

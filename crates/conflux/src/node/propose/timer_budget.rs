@@ -62,11 +62,30 @@ pub(crate) fn next_pause(last: Option<Duration>, longest: Duration) -> Duration 
     last.map_or(PAUSE_MIN, |last| (last * 2).min(longest))
 }
 
+/// The budget of one room for work that can ask for itself again.
+#[derive(Default)]
+pub(super) struct RateLimit {
+    /// The time at which the budget will have paid for all calls made so far.
+    earned_at: Option<Instant>,
+}
+
+impl RateLimit {
+    /// Returns how long the next call must wait, or `None` if it may run now.
+    pub(super) fn delay(&self, now: Instant) -> Option<Duration> {
+        // The call may run if the budget would have paid for it within the time that it can save up.
+        let debt = (self.earned_at? + EACH).saturating_duration_since(now + SAVED_MAX);
+        (!debt.is_zero()).then_some(debt)
+    }
+
+    pub(super) fn spend(&mut self, now: Instant) {
+        self.earned_at = Some(self.earned_at.map_or(now, |at| at.max(now)) + EACH);
+    }
+}
+
 /// The rate limit and backoff of one room's timer calls.
 #[derive(Default)]
 pub(crate) struct Waking {
-    /// The time at which the rate limit's budget will have paid for all timer calls made so far.
-    earned_at: Option<Instant>,
+    rate: RateLimit,
     stuck: Option<Stuck>,
 }
 
@@ -92,19 +111,17 @@ impl Waking {
         if let Some(stuck) = self.stuck.as_ref().filter(|stuck| stuck.key == key && stuck.again > now) {
             return Some(Holdup { time: stuck.again - now, failure: Some(&stuck.why) });
         }
-        // The call may run if the budget would have paid for it within the time that it can save up.
-        let debt = (self.earned_at? + EACH).saturating_duration_since(now + SAVED_MAX);
-        (!debt.is_zero()).then_some(Holdup { time: debt, failure: None })
+        self.rate.delay(now).map(|time| Holdup { time, failure: None })
     }
 
     /// Counts one timer call against the rate limit.
     pub(crate) fn spend(&mut self, now: Instant) {
-        self.earned_at = Some(self.earned_at.map_or(now, |at| at.max(now)) + EACH);
+        self.rate.spend(now);
     }
 
     /// Uses up the rate limit's budget, after timer calls took too long.
     pub(crate) fn exhaust(&mut self, now: Instant) {
-        self.earned_at = Some(now + SAVED_MAX);
+        self.rate.earned_at = Some(now + SAVED_MAX);
     }
 
     /// Clears the backoff of a timer call that made progress: the container no longer schedules it.
