@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use conflux_core::room_access::changed_rooms;
 use conflux_core::{Container, Found, Outcome, RoomName, Stamps, Store};
 
 use crate::node::propose::job_plans::{Forecast, Stride};
@@ -158,9 +159,14 @@ impl<C: Container> Term<C> {
         // The container may have ended the batch early, so both lists may lack the last steps.
         if run.discarded.is_empty() {
             let mut outcomes = outcomes.into_iter();
+            let mut heirs = Vec::new();
             for stride in &strides {
-                self.follow_outcomes(leadership, stride, outcomes.by_ref().take(stride.count).collect());
+                let of_stride = Vec::from_iter(outcomes.by_ref().take(stride.count));
+                let changed = self.changed_rooms_without_jobs(leadership.store(), &of_stride);
+                heirs.extend(changed.into_iter().map(|room| (room, &stride.room)));
+                self.follow_outcomes(leadership, stride, of_stride);
             }
+            self.pass_sponsors_on(leadership, &heirs);
             return Ok(Vec::new());
         }
         let mut reviewed = run.discarded.iter();
@@ -170,6 +176,34 @@ impl<C: Container> Term<C> {
         }
         strides.retain(|stride| stride.count > 0);
         Ok(strides)
+    }
+
+    /// Returns the rooms that some steps have changed, and that had no job before those steps.
+    fn changed_rooms_without_jobs(&self, store: &Store<C>, outcomes: &[Outcome<C>]) -> Vec<RoomName> {
+        let Some(access) = store.container().rooms() else { return Vec::new() };
+        let mut rooms = Vec::new();
+        for outcome in outcomes {
+            if let Outcome::Committed { action, .. } = outcome {
+                let changed = changed_rooms(access, &**action);
+                rooms.extend(changed.filter(|room| !self.planner.jobs.has_room(room)).cloned());
+            }
+        }
+        rooms
+    }
+
+    /// Gives each of the `heirs` in which a step has started a job the sponsor of that step's starting room. The other rooms keep
+    /// theirs, so that a job does not take over the timers of all rooms that it visits.
+    fn pass_sponsors_on(&mut self, leadership: &Leadership<'_, C>, heirs: &[(RoomName, &RoomName)]) {
+        if heirs.is_empty() {
+            return;
+        }
+        // Only their agendas show which rooms have a job now.
+        self.look_ahead(leadership);
+        for (room, starting_room) in heirs {
+            if self.planner.jobs.has_room(room) {
+                self.scheduler.inherit_sponsor(room, starting_room);
+            }
+        }
     }
 
     /// Records the outcomes of the steps of a stride that have run.

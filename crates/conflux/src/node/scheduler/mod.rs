@@ -321,6 +321,11 @@ impl Scheduler {
         self.schedule_accounts.set_sponsor(room, payer, method);
     }
 
+    /// Gives a room the sponsor of the room `from`, if that has one.
+    pub(crate) fn inherit_sponsor(&mut self, room: &RoomName, from: &RoomName) {
+        self.schedule_accounts.inherit_sponsor(room, from);
+    }
+
     /// Charges work other than the calls of a batch, such as hooks, or a run that was discarded.
     pub(crate) fn charge<'a>(&mut self, charges: impl IntoIterator<Item = Charge<'a>>, now: Instant) -> Receipt {
         for Charge { party, room, time } in charges {

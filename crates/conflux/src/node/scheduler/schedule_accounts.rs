@@ -76,11 +76,21 @@ impl ScheduleAccounts {
 
     pub(super) fn set_sponsor(&mut self, room: &RoomName, payer: Payer, method: MethodUse) {
         let Some(account) = sponsor_account(payer) else { return };
+        self.remember_sponsor(room, Sponsor { account, method });
+    }
+
+    pub(super) fn inherit_sponsor(&mut self, room: &RoomName, from: &RoomName) {
+        if let Some(sponsor) = self.sponsor(hash_of(from)) {
+            self.remember_sponsor(room, sponsor);
+        }
+    }
+
+    fn remember_sponsor(&mut self, room: &RoomName, sponsor: Sponsor) {
         let [recent, older] = &mut self.sponsors;
         if recent.len() >= SPONSORS_KEPT {
             *older = std::mem::take(recent);
         }
-        recent.insert(hash_of(room), Sponsor { account, method });
+        recent.insert(hash_of(room), sponsor);
     }
 
     fn sponsor(&self, room: u64) -> Option<Sponsor> {
@@ -199,6 +209,19 @@ mod tests {
         assert_eq!(own.hold(&payers, &foreign, now), None);
         assert_eq!(payers.owes_time_until(Payer::Address(1), now), None, "the sponsor's own calls do not wait");
         assert_eq!(own.hold(&payers, &slow, hold.until), None);
+    }
+
+    #[test]
+    fn a_room_shares_the_debt_of_the_sponsor_that_it_has_inherited() {
+        let now = Instant::now();
+        let (mut own, mut payers) = with_caller(now);
+        let [shop, heir, unsponsored] = ["shop", "heir", "unsponsored"].map(name);
+        own.set_sponsor(&shop, Payer::Address(1), MethodUse(1));
+        own.inherit_sponsor(&heir, &shop);
+        own.inherit_sponsor(&heir, &unsponsored);
+        own.charge(&mut payers, Some(&heir), TIME_BURST + 10 * MS, Duration::ZERO, now);
+        assert!(own.hold(&payers, &shop, now).is_some());
+        assert_eq!(own.hold(&payers, &unsponsored, now), None);
     }
 
     #[test]
