@@ -20,7 +20,8 @@ use crate::tree::{ObjectBuilder, Tree};
 /// A job takes no further room while this many are set aside.
 const ASIDE_MAX: usize = 100;
 
-/// As for a timer, the first retry follows after a minute. The pause doubles with each failure, up to an hour.
+/// As for a timer, the first retry follows after a minute. The pause doubles with each failure, up to an hour. The leader
+/// relies on that limit in `job_plans.rs`.
 const RETRY_MINUTES_MAX: f64 = 60.0;
 const MINUTE_MS: f64 = 60_000.0;
 
@@ -149,6 +150,16 @@ fn next_retry(last: Option<&Tree>, failure: &str, now_ms: f64) -> Tree {
     retry.build()
 }
 
+/// Returns the time of the failure that a retry follows.
+fn failed_at(retry: &Tree) -> f64 {
+    number_in(retry, "time") - number_in(retry, "minutes") * MINUTE_MS
+}
+
+/// Returns whether a retry may run. Its failure lies in the future if the cluster's time has been set back since then.
+fn is_retry_due(retry: &Tree, has_come: impl Fn(f64) -> bool) -> bool {
+    has_come(number_in(retry, "time")) || !has_come(failed_at(retry))
+}
+
 /// Returns the end of a sentence about a failure that is retried.
 fn retry_text(retry: &Tree) -> String {
     let pause = match count_in(retry, "minutes") {
@@ -197,9 +208,9 @@ impl<'a> StoredJob<'a> {
         self.is_scanned() && self.aside.len() == 0
     }
 
-    /// Returns the time from which the job's end may be tried.
-    pub(super) fn finish_time(self) -> f64 {
-        self.tree.field("doneRetry").map_or(0.0, |retry| number_in(retry, "time"))
+    /// Returns whether the job's end may be tried. `has_come` returns whether a time has been reached.
+    pub(super) fn may_finish(self, has_come: impl Fn(f64) -> bool) -> bool {
+        self.is_finishing() && self.tree.field("doneRetry").is_none_or(|retry| is_retry_due(retry, has_come))
     }
 
     /// Returns the name and the arguments of the mutation `done`, if the job has one.
@@ -248,7 +259,6 @@ impl<'a> StoredJob<'a> {
         if let Some(retry) = self.tree.field("doneRetry") {
             return Some(format!("the end of the job of {mutation} has failed, and {}", retry_text(retry)));
         }
-        let failed_at = |retry: &Tree| number_in(retry, "time") - number_in(retry, "minutes") * MINUTE_MS;
         let retries = self.retries().into_iter();
         let (room, retry) = retries.max_by(|(_, one), (_, other)| failed_at(one).total_cmp(&failed_at(other)))?;
         Some(format!("the job of {mutation} has set the room {room:?} aside, which {}", retry_text(retry)))
@@ -383,7 +393,8 @@ impl Script {
     /// Finds the work of a job's next step. A retry that is due goes before the next room.
     pub(super) fn next_step(&self, job: StoredJob<'_>, seeker: &Seeker, now_ms: f64) -> Result<NextStep, LookupError> {
         let lookup = Lookup::parse(job.table, job.conditions.to_value(), &Value::Null)?;
-        if let Some((room, _)) = job.retries().into_iter().find(|(_, retry)| number_in(retry, "time") <= now_ms) {
+        let has_come = |time_ms: f64| time_ms <= now_ms;
+        if let Some((room, _)) = job.retries().into_iter().find(|(_, retry)| is_retry_due(retry, has_come)) {
             let mut scan = lookup.scan_of_job(&self.tables, None)?;
             let name = Value::from(&*room);
             scan.range = (Bound::Included(name.clone()), Bound::Included(name));

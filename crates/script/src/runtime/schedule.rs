@@ -128,7 +128,7 @@ impl Script {
             Some(Method::of_text(name.as_str()?, &text(arguments), call.room().cloned()))
         };
         if call.name() == FINISH {
-            let job = self.job(own, id).filter(|job| job.is_finishing() && is_due(job.finish_time()))?;
+            let job = self.job(own, id).filter(|job| job.may_finish(&is_due))?;
             let mutation = job.done().and_then(|(done, arguments)| method(done, &arguments));
             return Some(ScheduledCall::new(mutation, ending(call, id.into()), is_follower, job.repeat()));
         }

@@ -269,6 +269,23 @@ fn a_failing_done_is_retried_and_a_rejecting_one_is_reported() {
 }
 
 #[test]
+fn retries_are_due_once_the_time_is_set_back_before_their_failures() {
+    let mut shop = Shop::with(&[("anna", "throws")]);
+    action(shop.evaluate("shop", "c.state.mood = 'throws'"));
+    shop.start("notify");
+    // The mutation fails in the first room, and `done` in the second.
+    for room in ["anna", "shop"] {
+        shop.wait(24 * 60);
+        action(shop.evaluate(room, "c.state.mood = 'fine'"));
+        let retry = shop.job().unwrap().method;
+        assert!(matches!(shop.decide([retry(0, None)]).remove(0), Decision::Nothing));
+        shop.later_ms = 0;
+        action(shop.decide([retry(0, None)]).remove(0));
+    }
+    assert!(shop.has_reported(1, 0));
+}
+
+#[test]
 fn a_step_may_change_the_starting_room_and_cancel_its_job() {
     let mut shop = Shop::with(&[("anna", "fine"), ("ben", "fine")]);
     shop.start("relay");

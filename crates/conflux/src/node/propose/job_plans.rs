@@ -21,6 +21,15 @@ const STRIDE_MIN: usize = 4;
 /// The longest pause of a job whose steps have no effect.
 const STALL_PAUSE_MAX: Duration = Duration::from_secs(60);
 
+/// No retry of a job has a longer pause than this.
+const RETRY_PAUSE_MS_MAX: u64 = 3_600_000;
+
+/// Returns whether a retry is further ahead than any pause, because the cluster's time has been set back. It is then due.
+fn is_from_wrong_time(due_ms: u64, now: Now) -> bool {
+    // Until the time is set back, the steps still see the wrong one, and would find nothing to do.
+    !now.is_time_ahead && due_ms.saturating_sub(now.stamps.time_ms) > RETRY_PAUSE_MS_MAX
+}
+
 /// The rooms that each of a job's next steps has reached in a discarded run. It says which rooms to load, and may be wrong.
 pub(super) type Forecast = VecDeque<Vec<RoomName>>;
 
@@ -62,9 +71,12 @@ impl<M> JobPlan<M> {
         if self.has_ended { None } else { self.job.due_ms }
     }
 
+    fn has_work(&self, now: Now) -> bool {
+        self.due_ms().is_some_and(|due_ms| due_ms <= now.stamps.time_ms || is_from_wrong_time(due_ms, now))
+    }
+
     fn is_due(&self, now: Now) -> bool {
-        let has_work = self.due_ms().is_some_and(|due_ms| due_ms <= now.stamps.time_ms);
-        has_work && self.waits_until.is_none_or(|until| until <= now.instant)
+        self.has_work(now) && self.waits_until.is_none_or(|until| until <= now.instant)
     }
 
     fn progress(&self) -> JobProgress {
@@ -244,10 +256,10 @@ impl<M> JobPlans<M> {
         }
 
         let turn_at = of_room.turn_at;
-        let has_work = |plan: &&JobPlan<M>| plan.due_ms().is_some_and(|due_ms| due_ms <= now.stamps.time_ms);
+        let has_work = |plan: &&JobPlan<M>| plan.has_work(now);
         let next_turn = |plan: &JobPlan<M>| plan.waits_until.map_or(turn_at, |until| until.max(turn_at));
         of_room.at = of_room.jobs.values().filter(has_work).map(next_turn).min();
-        of_room.time_ms = of_room.jobs.values().filter_map(JobPlan::due_ms).filter(|ms| *ms > now.stamps.time_ms).min();
+        of_room.time_ms = of_room.jobs.values().filter(|plan| !plan.has_work(now)).filter_map(JobPlan::due_ms).min();
         self.queue.extend(of_room.at.map(|at| (at, room.clone())));
         self.by_wall_clock.extend(of_room.time_ms.map(|time_ms| (time_ms, room.clone())));
     }
@@ -268,6 +280,9 @@ impl<M> JobPlans<M> {
 impl<M> JobPlans<M> {
     /// Returns how long until a job may have a step to run.
     pub(super) fn until_due(&self, now: Now) -> Option<Duration> {
+        if self.by_wall_clock.last().is_some_and(|(time_ms, _)| is_from_wrong_time(*time_ms, now)) {
+            return Some(Duration::ZERO);
+        }
         let turn = self.queue.first().map(|(at, _)| at.saturating_duration_since(now.instant));
         let retry = self.by_wall_clock.first().map(|(time_ms, _)| time_ms.saturating_sub(now.stamps.time_ms));
         turn.into_iter().chain(retry.map(Duration::from_millis)).min()
@@ -282,7 +297,8 @@ impl<M> JobPlans<M> {
         allowance: impl Fn(&RoomName) -> Result<usize, Instant>,
     ) -> Vec<Stride<M>> {
         let retried = self.by_wall_clock.iter().take_while(|(time_ms, _)| *time_ms <= now.stamps.time_ms);
-        for room in Vec::from_iter(retried.map(|(_, room)| room.clone())) {
+        let misdated = self.by_wall_clock.iter().rev().take_while(|(time_ms, _)| is_from_wrong_time(*time_ms, now));
+        for room in Vec::from_iter(retried.chain(misdated).map(|(_, room)| room.clone())) {
             self.index(&room, now);
         }
 
@@ -405,6 +421,21 @@ mod tests {
 
     fn has_turn(plans: &mut JobPlans<()>, now: Now) -> bool {
         !plans.take_due(now, STRIDE_MIN, |_| Ok(usize::MAX)).is_empty()
+    }
+
+    #[test]
+    fn a_retry_from_a_wrong_time_is_due_once_the_time_is_set_back() {
+        let room = RoomName::new("shop").unwrap();
+        let mut plans = JobPlans::new(JobBoard::default());
+        let corrected = Now { instant: Instant::now(), stamps: Stamps::default(), is_time_ahead: false };
+        let wrong_ms = 24 * RETRY_PAUSE_MS_MAX;
+        let wrong = Now { stamps: Stamps { time_ms: wrong_ms, ..Stamps::default() }, ..corrected };
+        plans.update(&room, vec![job(0, wrong_ms + RETRY_PAUSE_MS_MAX)], 0, wrong);
+        assert!(!has_turn(&mut plans, wrong));
+        assert!(!has_turn(&mut plans, Now { is_time_ahead: true, ..corrected }));
+
+        assert_eq!(plans.until_due(corrected), Some(Duration::ZERO));
+        assert!(has_turn(&mut plans, corrected));
     }
 
     #[test]
