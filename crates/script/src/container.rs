@@ -135,6 +135,11 @@ impl ScriptContainer {
         }
     }
 
+    /// Returns such a mistake, unless the script `before` has it, too.
+    fn mistake_beyond(&self, before: &ScriptContainer) -> Option<&String> {
+        self.engine.script.mistakes.iter().find(|mistake| !before.engine.script.mistakes.contains(mistake))
+    }
+
     /// Returns the places in the script's own source that probably make a call fail, or end otherwise than their author expects.
     #[doc(hidden)]
     #[must_use]
@@ -301,6 +306,9 @@ impl ScriptContainer {
         let sources = Sources::of_edition(edition)
             .map_err(|error| ScriptError::Unreadable { path: "the edition".into(), message: error.to_string() })?;
         let mut script = Self::new(Arc::new(sources), options, PathBuf::new())?;
+        if script.sources.is_new_edition {
+            return script.with_editions();
+        }
         script.edition = Some(edition.into());
         Ok(script)
     }
@@ -478,8 +486,7 @@ impl Container for ScriptContainer {
 
     fn take_over(&self, before: &ScriptContainer, state: &mut ScriptState, is_trial: bool) -> Result<(), Failure> {
         // Every route to new code has a trial, also a restart, whose node must load whichever script it gets.
-        let is_new = |mistake: &&String| !before.engine.script.mistakes.contains(mistake);
-        if is_trial && let Some(mistake) = self.engine.script.mistakes.iter().find(is_new) {
+        if is_trial && let Some(mistake) = self.mistake_beyond(before) {
             return Err(Failure { message: mistake.clone(), at: None });
         }
         *state = ScriptState::new(migration::convert(
@@ -531,7 +538,14 @@ impl Container for ScriptContainer {
         if self.edition.is_none() {
             return Err("this program can only run the files that it was started with".into());
         }
-        Self::of_history(edition, self.options.clone()).map_err(|error| error.to_string())
+        let new = Self::of_history(edition, self.options.clone()).map_err(|error| error.to_string())?;
+        // The leader's trial uses the stored rules, under which a guard that cannot run is only a helper.
+        if new.sources.is_new_edition
+            && let Some(mistake) = new.mistake_beyond(self)
+        {
+            return Err(mistake.clone());
+        }
+        Ok(new)
     }
 
     fn code(&self) -> Digest {

@@ -162,15 +162,16 @@ impl<C: Container> Node<C> {
             self.require_format_level("checking all sleeping rooms").map_err(refused)?;
         }
         let container = self.container();
-        let bytes = code.clone();
         let level = self.format_level();
         let loaded = process::off_task(move || {
-            let new = load::<C>(&container, &bytes)?;
+            let new = load::<C>(&container, &code)?;
             // A leader of the previous release would only report that the code is invalid.
             crate::tables::check_format_level(&new, level).map_err(|why| Finding::Invalid(why.to_string()))?;
-            Ok::<_, Finding>(Source { version: new.version(), code: new.code() })
+            // An uploaded script knows only now which rules it needs. A node of the previous release refuses the newest ones.
+            let code = new.edition().unwrap_or(code);
+            Ok::<_, Finding>((Source { version: new.version(), code: new.code() }, code))
         });
-        let to = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(refused)?;
+        let (to, code) = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(refused)?;
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
         let id = self.core().node.next_batch().1;
         let since = since.unwrap_or_else(|| running.since());

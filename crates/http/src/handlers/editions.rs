@@ -22,17 +22,6 @@ use crate::protocol::status::{EditionReport, TrialReport};
 /// Extra body bytes allowed in an upgrade request beyond the size limit of a script, for JSON syntax and escapes.
 const AROUND_BYTES: usize = 2 << 20;
 
-/// The versions of the script semantics that have these names in `conflux-script`.
-const MUTATION_RULES: u32 = 5;
-const GUARD_RULES: u32 = 6;
-
-/// Returns the `rules` for an edition that names none. They are an upper limit, so its script has the same digest as when a node
-/// loads it from these files. A node of the previous release refuses [`GUARD_RULES`], so only a script that may need them gets them.
-fn default_rules(files: &Value) -> u32 {
-    let mut texts = files.as_object().into_iter().flat_map(|files| files.values()).filter_map(Value::as_str);
-    if texts.any(|text| text.contains("beforeMutation")) { GUARD_RULES } else { MUTATION_RULES }
-}
-
 /// `GET /editions`: lists the versions of the code that the cluster has run.
 pub(crate) async fn editions(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [linearizable] = parameters(&uri, ["linearizable"])?;
@@ -80,11 +69,13 @@ pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) 
             return Err(Refused::bad("bad_body", "edition and back cannot be combined"));
         }
         Some(mut edition) => {
-            // Without `rules`, a script would be read as one of an early release, which had neither rooms nor mutations.
+            // Without `rules`, a script would be read as one of an early release, which had neither rooms nor mutations. A
+            // new script finds its own rules as it loads.
             if let Some(script) = edition.as_object_mut()
-                && let Some(rules) = script.get("files").map(default_rules)
+                && script.contains_key("files")
+                && !script.contains_key("rules")
             {
-                script.entry("rules").or_insert(json!(rules));
+                script.insert("is_new".into(), true.into());
             }
             NewEdition::new(serde_json::to_vec(&edition).expect("it was JSON").into())
         }

@@ -41,6 +41,8 @@ pub(crate) struct Sources {
     /// The newest script semantics under which the files may run. It is lower than [`GUARD_RULES`] if the cluster's
     /// history names an earlier version.
     rules_max: u32,
+    /// Whether the files are from an edition that is marked as new.
+    pub(crate) is_new_edition: bool,
     /// Whether the script has rooms, which is known once it has loaded.
     has_rooms: AtomicBool,
     /// The same for mutations.
@@ -60,6 +62,9 @@ struct Edition<T: Ord> {
     /// releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rules: Option<u32>,
+    /// Marks files that were uploaded without `rules`. They load as files from a disk do, and are stored with the rules that they need.
+    #[serde(default, skip_serializing)]
+    is_new: bool,
 }
 
 /// The text of a file. Line endings are normalized to LF, so that a function's source is the same on every node.
@@ -114,6 +119,7 @@ impl Sources {
             texts: Mutex::new(texts),
             rewritten: Arc::default(),
             rules_max: GUARD_RULES,
+            is_new_edition: false,
             has_rooms: AtomicBool::new(false),
             has_mutations: AtomicBool::new(false),
             has_guard: AtomicBool::new(false),
@@ -130,6 +136,7 @@ impl Sources {
             texts: Mutex::new(self.texts().clone()),
             rewritten: self.rewritten.clone(),
             rules_max: self.rules_max,
+            is_new_edition: self.is_new_edition,
             has_rooms: AtomicBool::new(false),
             has_mutations: AtomicBool::new(false),
             has_guard: AtomicBool::new(false),
@@ -202,12 +209,12 @@ impl Sources {
         let rules = Some(self.rules()).filter(|rules| *rules != RULES);
         let texts = self.texts();
         let files = texts.iter().map(|(name, text)| (&**name, &*text.runs)).collect();
-        serde_json::to_vec(&Edition { entry: &*self.entry, files, rules }).expect("texts are JSON")
+        serde_json::to_vec(&Edition { entry: &*self.entry, files, rules, is_new: false }).expect("texts are JSON")
     }
 
     /// Reads what [`to_edition`](Self::to_edition) wrote.
     pub(crate) fn of_edition(edition: &[u8]) -> Result<Sources, ScriptEditionError> {
-        let Edition { entry, files, rules } = conflux_core::plain_json::from_slice::<Edition<String>>(edition)?;
+        let Edition { entry, files, rules, is_new } = conflux_core::plain_json::from_slice::<Edition<String>>(edition)?;
         if !files.contains_key(&entry) {
             return Err(ScriptEditionError::MissingEntry { entry });
         }
@@ -215,7 +222,8 @@ impl Sources {
             return Err(ScriptEditionError::UnknownRules { rules });
         }
         let sources = Sources::in_memory(&entry, files.into_iter().map(|(name, text)| (name, text.into())));
-        Ok(Sources { rules_max: rules.unwrap_or(RULES), ..sources })
+        let default_rules = if is_new { sources.rules_max } else { RULES };
+        Ok(Sources { rules_max: rules.unwrap_or(default_rules), is_new_edition: is_new, ..sources })
     }
 
     pub(crate) fn entry(&self) -> &str {

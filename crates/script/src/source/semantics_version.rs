@@ -25,8 +25,6 @@ pub(crate) const MUTATION_RULES: u32 = 5;
 
 /// The version of the script semantics for scripts that export `beforeMutation`. It includes [`MUTATION_RULES`]. Under earlier
 /// versions, that export is the script's own.
-///
-/// `POST /editions` chooses a default, so a later version must also be added to `default_rules` in `conflux-http`.
 pub(crate) const GUARD_RULES: u32 = 6;
 
 #[cfg(test)]

@@ -122,3 +122,23 @@ fn stored_code_keeps_a_helper_of_that_name() {
         assert!(script.has_mutations() && !script.users().has_guard());
     }
 }
+
+#[test]
+fn an_uploaded_script_is_stored_with_the_rules_that_it_needs() {
+    let running = ScriptContainer::from_source("app.js", &format!("export default {{ {CONTAINER} }}")).unwrap();
+    let running = running.with_editions().unwrap();
+    let upload = |members: &str| {
+        let text = format!("export default {{ {CONTAINER}, {members} }}");
+        let edition = json!({"entry": "app.js", "files": {"app.js": text}, "is_new": true}).to_string();
+        running.of_edition(edition.as_bytes())
+    };
+    for (members, rules) in [("/* no beforeMutation */", 5), ("['before' + 'Mutation']() {}", 6)] {
+        let uploaded = upload(members).unwrap();
+        let edition = uploaded.edition().unwrap();
+        let stored: serde_json::Value = serde_json::from_slice(&edition).unwrap();
+        assert_eq!((stored["rules"].as_u64(), stored.get("is_new")), (Some(rules), None));
+        let again = uploaded.of_edition(&edition).unwrap();
+        assert_eq!((again.code(), again.users().has_guard()), (uploaded.code(), rules == 6));
+    }
+    assert!(upload("beforeMutation: 1").is_err_and(|mistake| mistake.contains("must be one function")));
+}
