@@ -1,5 +1,5 @@
 // The room org/SLUG has an organisation's members and the names of its projects. Its selects read the issues of all those projects.
-import type { MutationContext, ViewContext } from 'conflux'
+import type { BeforeMutationContext, MutationContext, ViewContext } from 'conflux'
 import { checked, checkedTables } from 'conflux/checked'
 import type { Page, Select } from 'conflux/users'
 import * as v from 'valibot'
@@ -67,10 +67,13 @@ export function requireRole(
 }
 
 /** Rejects the caller unless that user has at least this role. */
-const enter = (context: Call | Viewer, role: Role) =>
-  requireRole(context, context.state, context.caller, role)
+const enter = (context: Viewer, role: Role) => requireRole(context, context.state, context.caller, role)
 
 export const initialState: State = { name: '', members: {}, projects: {}, invitations: {} }
+
+export function beforeMutation(context: BeforeMutationContext<State>, name: string) {
+  if (name !== 'create' && name !== 'join') enter(context, 'admin')
+}
 
 export const mutations = {
   create: checked([text(60), text(40)], (call: Call, orgName, userName) => {
@@ -84,14 +87,12 @@ export const mutations = {
 
   /** Returns the invitation's code. */
   invite: checked([Grantable], (call: Call, role) => {
-    enter(call, 'admin')
     const code = call.uuid()
     call.state.invitations[code] = { role, expires: call.time + INVITATION_DAYS * DAY }
     return code
   }),
 
   revoke: checked([v.string()], (call: Call, code) => {
-    enter(call, 'admin')
     delete call.state.invitations[code]
   }),
 
@@ -108,7 +109,6 @@ export const mutations = {
 
   /** The role `null` removes the member. */
   setRole: checked([v.string(), v.nullable(Grantable)], (call: Call, user, role) => {
-    enter(call, 'admin')
     const member = memberOf(call.state, user)
     if (member === null) call.reject('Choose a member.')
     if (member.role === 'owner') call.reject('Choose a member other than the owner.')
@@ -120,7 +120,6 @@ export const mutations = {
   }),
 
   addProject: checked([Key, text(60)], (call: Call, key, name) => {
-    enter(call, 'admin')
     if (Object.hasOwn(call.state.projects, key)) call.reject('That key is taken.')
     call.state.projects[key] = { name }
   }),

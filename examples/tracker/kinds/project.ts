@@ -1,5 +1,5 @@
 // The room project/SLUG/KEY has a project's issues. It reads its members from org/SLUG.
-import type { MutationContext, ViewContext } from 'conflux'
+import type { BeforeMutationContext, MutationContext, ViewContext } from 'conflux'
 import { checked, checkedTables } from 'conflux/checked'
 import type { Page, Select } from 'conflux/users'
 import * as v from 'valibot'
@@ -64,10 +64,12 @@ function requireProject(context: Call | Viewer): void {
 }
 
 /** Rejects the caller unless that user has at least this role, and the project exists. */
-function enter(context: Call | Viewer, role: Role): void {
+function enter(context: Viewer, role: Role): void {
   requireRole(context, orgOf(context), context.caller, role)
   requireProject(context)
 }
+
+const userOf = (call: Call) => call.caller ?? call.reject('Only a user may do that.')
 
 function requireIssue(context: Call | Viewer, id: number): Issue {
   const issue = context.state.issues[id]
@@ -98,16 +100,18 @@ function insert(state: State, fields: Pick<Issue, 'title' | 'status' | 'created'
 
 export const initialState: State = { lastId: 0, issues: {} }
 
+export const beforeMutation = (context: BeforeMutationContext<State>) => enter(context, 'member')
+
 export const mutations = {
   /** Returns the new issue's id. */
   add: checked([text(200), Column], (call: Call, title, status) => {
-    enter(call, 'member')
+    // An operator's call has no guard.
+    requireProject(call)
     return insert(call.state, { title, status, created: call.time })
   }),
 
   /** Only the page's prediction reads the last argument, from which it draws the card in another column. */
   edit: checked([Id, v.partial(Fields), v.optional(Shown)], (call: Call, id, changes, _before) => {
-    enter(call, 'member')
     const issue = requireIssue(call, id)
     if (typeof changes.assignee === 'string') {
       const assignee = memberOf(orgOf(call), changes.assignee)
@@ -117,22 +121,19 @@ export const mutations = {
   }),
 
   comment: checked([Id, text(5000)], (call: Call, id, words) => {
-    enter(call, 'member')
     const issue = requireIssue(call, id)
-    issue.comments.push({ user: call.caller!, text: words, time: call.time })
+    issue.comments.push({ user: userOf(call), text: words, time: call.time })
   }),
 
   /** Records a file before its bytes are uploaded, so that a crash leaves no bytes that the state does not know. */
   attach: checked([Id, FileId, Upload], (call: Call, id, file, upload) => {
-    enter(call, 'member')
     const issue = requireIssue(call, id)
     const isNew = file.startsWith(filePrefixOf(call.room, id)) && !Object.hasOwn(issue.files, file)
     if (!isNew) call.reject('That is not the id of a new file of this issue.')
-    issue.files[file] = { ...upload, waitsFor: call.caller! }
+    issue.files[file] = { ...upload, waitsFor: userOf(call) }
   }),
 
   detach: checked([Id, v.string()], (call: Call, id, file) => {
-    enter(call, 'member')
     const issue = requireIssue(call, id)
     requireFile(call, issue, file)
     delete issue.files[file]
@@ -140,7 +141,6 @@ export const mutations = {
   }),
 
   move: checked([Id, text(6)], (call: Call, id, key) => {
-    enter(call, 'member')
     if (key === keyOf(call.room)) call.reject('The issue is in that project already.')
     const issue = requireIssue(call, id)
     const isUploading = Object.values(issue.files).some(({ waitsFor }) => waitsFor !== undefined)

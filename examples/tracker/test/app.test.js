@@ -61,6 +61,12 @@ test('an organisation tracks its issues', async (t) => {
     await assert.rejects(ben.room('project/acme/NONE').perform('add', ['Lost', 'todo']), /no such project/)
   })
 
+  await t.test('an operator needs no role, but a project, and cannot be an author', async () => {
+    await site.room(ORG).perform('revoke', ['unknown'])
+    await assert.rejects(site.room('project/acme/NONE').perform('add', ['Lost', 'todo']), /no such project/)
+    await assert.rejects(site.room(WEB).perform('comment', [1, 'Hello']), /Only a user/)
+  })
+
   await t.test('an invitation ends when it is revoked, after a week, or with an admin', async () => {
     const join = (code) => adam.room(ORG).perform('join', [code, 'Adam'])
     const revoked = await invite('admin')
