@@ -46,7 +46,7 @@ export const effects: CheckedEffects<typeof app> = {
     return sendMail({ to, subject: `New messages in ${workspace}`, text }, key, signal)
   },
 
-  /** Unlike the effect `room`, this also reaches a room that is full, and is retried until it succeeds. */
+  /** Unlike a job or the effect `room`, this can set the timer of an erasure in a room that is full. */
   operate: ({ room, method, args }, { asOperator }) => asOperator.room(room).perform(method, args),
 
   removeFile: ({ id }) => store.remove(id),

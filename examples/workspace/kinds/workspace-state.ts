@@ -41,7 +41,7 @@ export type State = {
   messages: Message[]
   /** The ids of the messages in each channel. A channel's name starts with `#`, which makes it safe as a key. */
   channels: Record<string, number[]>
-  /** The ids of each user's messages, and of the bot's replies to them. */
+  /** The ids of each user's messages, and of the bot's replies to them. A user has an entry from joining until the erasure. */
   posts: Record<string, number[]>
   /** By the id of a pending message: the id of the effect that writes its text. */
   replyEffects: Record<number, string>
@@ -110,7 +110,6 @@ export function append(state: State, user: string, message: Omit<Message, 'id'>)
   const id = state.messages.length
   state.messages.push({ id, ...message })
   state.channels[message.channel].push(id)
-  state.posts[user] ??= []
   state.posts[user].push(id)
   return id
 }

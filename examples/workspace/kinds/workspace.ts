@@ -1,7 +1,8 @@
 // The room `workspace/SLUG`: who may do and see what.
 
 import type { EffectOutcome, ViewContext } from 'conflux'
-import { checked } from 'conflux/checked'
+import { checked, checkedTables } from 'conflux/checked'
+import type { Select } from 'conflux/users'
 import * as v from 'valibot'
 import {
   DAY,
@@ -11,6 +12,7 @@ import {
   QUESTIONS_A_DAY,
   SERVER,
   TEXT_MAX,
+  WORKSPACES_MAX,
   accountRoom,
   isChannelName,
   isSlug,
@@ -43,8 +45,6 @@ import {
 } from './workspace-state.ts'
 
 export { initialState } from './workspace-state.ts'
-// A version must never fall, so it stays at the one that running copies have. A new application does not need it.
-export const version = 4
 
 type Viewer = ViewContext<State>
 
@@ -101,13 +101,17 @@ function checkedChannel({ state, reject }: Call | Viewer, channel: string): numb
 }
 
 /** The name and the address come from the token, which better-auth has signed. */
-function addCaller({ state, caller, claims, index, reject, also }: Call, role: Role): void {
+function addCaller(call: Call, role: Role): void {
+  const { state, caller, claims, index, reject } = call
   if (!caller || typeof claims?.name !== 'string' || typeof claims.email !== 'string')
     return reject('Sign in first.')
+  if (call.read(accountRoom(caller)).closedUntil !== null) reject('Your account is deleted.')
+  if (!(caller in state.posts) && call.count('users', { user: caller }) >= WORKSPACES_MAX)
+    reject(`An account can join ${WORKSPACES_MAX} workspaces in all.`)
   const read: Member['read'] = {}
   for (const [channel, ids] of Object.entries(state.channels)) read[channel] = ids.length
   state.members[caller] = { name: claims.name, email: claims.email, role, joinedAt: index, read }
-  also(accountRoom(caller), 'setMember', [state.slug, true])
+  state.posts[caller] ??= []
 }
 
 /** The bot's replies count for the user who asked. */
@@ -158,13 +162,12 @@ export const mutations = {
   }),
   /** Members can remove themselves, and those of a lower rank. */
   remove: checked([v.string()], (call: Call, user) => {
-    const { state, caller, reject, also } = call
+    const { state, caller, reject } = call
     const { role } = allow(call)
     if (!Object.hasOwn(state.members, user)) reject('There is no such member.')
     const outranks = RANKS[role] > RANKS[state.members[user].role]
     if (user !== caller && !outranks) reject('You may not remove that member.')
     removeMember(call, user)
-    also(accountRoom(user), 'setMember', [state.slug, false])
   }),
   /** Returns the invitation's code. */
   invite: checked([v.picklist(['member', 'admin'])], (call: Call, role) => {
@@ -350,6 +353,21 @@ export const views = {
   },
 }
 
+export const tables = checkedTables<State>()({
+  // A user who has left keeps the row, because the workspace still has that user's messages.
+  users: { from: 'posts.$user', columns: { slug: 'roomId' }, indexes: [['user']] },
+  members: { from: 'members.$user' },
+})
+
+const myWorkspaces: Select<{ slug: string; isMember: 0 | 1 }> = {
+  rooms: 'all',
+  public: true,
+  sql: `select slug, members.user is not null as isMember from users left join members using (room, user)
+        where user = :caller order by slug`,
+}
+
+export const selects = { myWorkspaces }
+
 /** Signals are never stored. */
 export const signals = {
   typing: checked([v.nullable(v.string())], (viewer: Viewer, channel) => {
@@ -364,3 +382,10 @@ export const audience = ({ state, caller }: Viewer) => caller in state.members
 export const present = (state: State) => state.here
 export const ended = ({ members, erasing, uploads }: State) =>
   Object.keys(members).length === 0 && erasing.length === 0 && uploads.length === 0
+
+// In version 4, only a user who had posted had an entry in `posts`. A new application needs neither of these exports.
+export const version = 5
+export function migrate(state: State): State {
+  const empty = Object.keys(state.members).map((user) => [user, []])
+  return { ...state, posts: { ...Object.fromEntries(empty), ...state.posts } }
+}

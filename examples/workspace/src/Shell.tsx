@@ -2,7 +2,7 @@
 
 import { useAction, useOutbox, useOutdated, useView } from 'conflux/users/react'
 import { useState, useSyncExternalStore } from 'react'
-import { WORKSPACES_MAX, accountRoom, channelNameOf, isSlug, slugOf, workspaceRoom } from '../rules.ts'
+import { WORKSPACES_MAX, channelNameOf, isSlug, slugOf, workspaceRoom } from '../rules.ts'
 import { Account } from './Account.tsx'
 import { Channel } from './Channel.tsx'
 import { client } from './client.ts'
@@ -35,12 +35,13 @@ function partsOf(hash: string): string[] {
 
 export function Shell({ caller, name }: { caller: string; name: string }) {
   const { isOutdated, reload } = useOutdated()
-  const { value: account } = useView('workspaces', [], { room: accountRoom(caller) })
+  const { value: workspaces } = useView('myWorkspaces')
   const [, first = '', second, detail] = partsOf(useSyncExternalStore(onHashChange, () => location.hash))
   const [isMenuOpen, setMenuOpen] = useState(false)
-  const slugs = account?.slugs.toSorted() ?? []
+  const slugs = workspaces?.filter(({ isMember }) => isMember).map(({ slug }) => slug) ?? []
+  const isFull = workspaces && workspaces.length >= WORKSPACES_MAX
   const slug = isSlug(first) ? first : slugs.at(0)
-  const screen = first.startsWith('~') ? first : slug ? second || 'general' : account && '~new'
+  const screen = first.startsWith('~') ? first : slug ? second || 'general' : workspaces && '~new'
 
   return (
     <div className="shell">
@@ -51,7 +52,7 @@ export function Shell({ caller, name }: { caller: string; name: string }) {
         {slugs.map((each) => (
           <Workspace key={each} slug={each} screen={each === slug ? screen : undefined} />
         ))}
-        {account?.isFull === false && (
+        {isFull === false && (
           <a href="#/~new" className="quiet">
             + New workspace
           </a>
@@ -76,7 +77,7 @@ export function Shell({ caller, name }: { caller: string; name: string }) {
           {isOutdated && <button onClick={reload}>Load the new version</button>}
         </header>
         <Refused />
-        {account?.isFull && (screen === '~new' || screen === '~join') ? (
+        {isFull && (screen === '~new' || screen === '~join') ? (
           <p className="sheet muted">
             An account can join {WORKSPACES_MAX} workspaces in all, and yours has.
           </p>

@@ -102,7 +102,7 @@ test('a stranger sees nothing and can do nothing', async (t) => {
   await assert.rejects(eve.signal('typing', ['#general']), { code: 'rejected' })
   await assert.rejects(anna.signal('reply'), { code: 'rejected' })
   await assert.rejects(eve.room('login').perform('write', [[]]), /admits no users/)
-  await assert.rejects(eve.room(accountRoom(callerOf('anna'))).query('workspaces'), { code: 'rejected' })
+  assert.deepEqual(await eve.query('myWorkspaces'), [])
   assert.deepEqual([await anna.receives('typing'), await eve.receives('typing')], [true, false])
   assert.deepEqual(
     [
@@ -126,7 +126,7 @@ test('the same users can see and do the same things', async (t) => {
   await anna.perform('markRead', ['#general', 1])
   await ben.query('page', ['#general', 0])
   await ben.query('search', ['hello'])
-  await ben.room(accountRoom(callerOf('ben'))).query('workspaces')
+  await ben.query('myWorkspaces')
   await anna.perform('setPublic', [true])
   await anna.perform('setRole', [callerOf('adam'), 'member'])
   await eve.perform('join', [await invite('member')])
@@ -151,7 +151,7 @@ test('roles limit members, and an invitation works once, for a week', async (t) 
   await assert.rejects(eve.perform('remove', [callerOf('anna')]), /may not/)
   await eve.perform('remove', [callerOf('ben')])
   await assert.rejects(ben.perform('join', [code]), /has been used/)
-  assert.deepEqual((await ben.room(accountRoom(callerOf('ben'))).query('workspaces')).slugs, [])
+  assert.deepEqual(await ben.query('myWorkspaces'), [{ slug: 'acme', isMember: 0 }])
   const known = await invite('member')
   await anna.perform('setRole', [callerOf('eve'), 'member'])
   await assert.rejects(ben.perform('join', [known]), /expired/)
@@ -186,15 +186,16 @@ test('erasing a user cancels their open reply and digest', async (t) => {
 
 test('the digest of the largest workspace fits into one call', async (t) => {
   const state = structuredClone(app.rooms.workspace.initialState)
-  state.channels = {}
-  for (let n = 0; n < 50; n++) state.channels[`#${String(n).padEnd(30, '设')}`] = Array(1000).fill(0)
+  for (let n = 2; n < 50; n++) state.channels[`#${String(n).padEnd(30, '设')}`] = []
+  for (const ids of Object.values(state.channels)) ids.push(...Array(1000).fill(0))
   for (let n = 0; n < 200; n++) {
     const email = `${n}@example.com`.padStart(254, 'a')
-    state.members[callerOf(crypto.randomUUID())] = { name: 'a', email, role: 'member', joinedAt: n, read: {} }
+    const user = callerOf(crypto.randomUUID())
+    state.members[user] = { name: 'a', email, role: 'owner', joinedAt: n, read: {} }
+    state.posts[user] = []
   }
-  const cluster = await start({
-    rooms: { ...app.rooms, workspace: { ...app.rooms.workspace, initialState: state } },
-  })
+  const { version } = app.rooms.workspace
+  const cluster = await start(APP, { rooms: { 'workspace/acme': { version, state } } })
   t.after(cluster.close)
   await cluster.room('workspace/acme').perform('digest')
   const { members } = await cluster.room('workspace/acme').state()
@@ -287,6 +288,7 @@ test('a long history can be paged, searched and erased', async (t) => {
   await cluster.advance(1000)
   assert.doesNotMatch(JSON.stringify(await room.state()), /secret|ben/)
   assert.equal((await anna.query('search', ['needle'])).found.length, 1)
+  await anna.perform('post', ['#general', '@bot who is left?'])
   await close('anna')
   await cluster.advance(DAY + 5000)
   assert.deepEqual(cluster.rooms(), [])
@@ -302,17 +304,54 @@ test('the token of a deleted account cannot join a workspace', async (t) => {
   )
 })
 
-test('an account changes in the same call as its workspace', async (t) => {
-  const { cluster, ben } = await acme(t)
-  const account = ben.room(accountRoom(callerOf('ben')))
+test('an account joins a limited number of workspaces, and can return to those', async (t) => {
+  const { cluster, ben, invite } = await acme(t)
   for (let n = 1; n < WORKSPACES_MAX; n++) await ben.room(`workspace/w${n}`).perform('create', ['More'])
+  await ben.perform('remove', [callerOf('ben')])
   await assert.rejects(ben.room('workspace/last').perform('create', ['Last']), /100 workspaces/)
   assert.ok(!cluster.rooms().includes('workspace/last'))
-  await ben.perform('remove', [callerOf('ben')])
-  assert.deepEqual(
-    [(await account.query('workspaces')).slugs.length, cluster.effects()],
-    [WORKSPACES_MAX - 1, []],
-  )
+  await ben.perform('join', [await invite('member')])
+  // A workspace ends with its last member, and then no longer counts.
+  await ben.room('workspace/w1').perform('remove', [callerOf('ben')])
+  await cluster.advance(1000)
+  await ben.room('workspace/last').perform('create', ['Last'])
+  assert.equal((await ben.query('myWorkspaces')).length, WORKSPACES_MAX)
+})
+
+test('the rooms of the previous version keep their members, limits and erasures', async (t) => {
+  const [anna, ben, eve] = ['anna', 'ben', 'eve'].map(callerOf)
+  const member = (name, role) => ({ name, email: `${name}@example.com`, role, joinedAt: 1, read: {} })
+  const account = (isMember, count) => ({
+    version: 2,
+    state: { workspaces: [{ slug: 'acme', isMember }], closedUntil: null, questions: { day: 0, count } },
+  })
+  // Ben has never posted, and Eve has left.
+  const state = {
+    ...app.rooms.workspace.initialState,
+    slug: 'acme',
+    members: { [anna]: member('anna', 'owner'), [ben]: member('ben', 'member') },
+    messages: [
+      { id: 0, channel: '#general', time: 0, kind: 'user', name: 'eve', text: 'secret', image: null },
+    ],
+    channels: { '#general': [0] },
+    posts: { [eve]: [0] },
+  }
+  const rooms = {
+    'workspace/acme': { version: 4, state },
+    [accountRoom(anna)]: account(true, 10),
+    [accountRoom(ben)]: account(true, 0),
+    [accountRoom(eve)]: account(false, 0),
+  }
+  // `start` warns that the accounts lose their lists.
+  t.mock.method(console, 'warn', () => {})
+  const cluster = await start(APP, { server, rooms, time: 3 * HOUR })
+  t.after(cluster.close)
+  const room = cluster.room('workspace/acme')
+  assert.deepEqual(await room.as(ben).query('myWorkspaces'), [{ slug: 'acme', isMember: 1 }])
+  await assert.rejects(room.as(anna).perform('post', ['#general', '@bot why?']), /I answer 10/)
+  for (const user of [ben, eve]) await cluster.room(accountRoom(user)).perform('close')
+  await cluster.advance(1000)
+  assert.doesNotMatch(JSON.stringify(await room.state()), /app:ben|app:eve|secret/)
 })
 
 test('an image is removed if it is not sent, or with its account', async (t) => {

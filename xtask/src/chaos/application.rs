@@ -11,7 +11,7 @@ use crate::steps::{Failure, typed};
 /// Copies the chat's messages into a table, so that a purge must erase them there, too.
 const CHAT_TABLES: &str = "
 const messageTable = { from: 'messages.$id', columns: { text: 'text' }, search: ['text'] }
-rooms.workspace = { ...rooms.workspace, tables: { messages: messageTable } }
+rooms.workspace = { ...rooms.workspace, tables: { ...rooms.workspace.tables, messages: messageTable } }
 ";
 
 const LEDGER: &str = include_str!("ledger.js");
@@ -111,13 +111,13 @@ impl Application {
     /// Returns the script for upgrade number `upgrades`, given the original.
     pub(super) fn upgraded(self, source: &str, upgrades: u64) -> String {
         let version = format!("export const version = {upgrades} + 1");
-        // The chat's workspaces start at version 4.
+        // The chat's workspaces start at version 5.
         if self == Application::Chat {
             return format!(
                 "{source}
 const withEdition = (state) => ({{ ...state, edition: {upgrades} }})
 rooms.workspace = {{
-  ...rooms.workspace, version: {upgrades} + 4, migrate: withEdition, initialState: withEdition(rooms.workspace.initialState),
+  ...rooms.workspace, version: {upgrades} + 5, migrate: withEdition, initialState: withEdition(rooms.workspace.initialState),
 }}
 "
             );

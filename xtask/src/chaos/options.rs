@@ -66,7 +66,8 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
                   server     the redis-server or the relay is killed
   --old           found the cluster with release 0.1.14, and restart nodes with that release or the current build. The
                   release is built from the git history, and needs --channel tcp. No backup is restored. The ledger then
-                  restarts all nodes with the current build, raises the format level, and repeats the faults
+                  restarts all nodes with the current build, raises the format level, and repeats the faults. The chat
+                  needs features that the release lacks, and does not run
   --program FILE  test this program instead of target/debug/conflux
   --keep          keep the run's directory even if the run passes
   --plan          print the fault plan and exit
@@ -202,7 +203,9 @@ impl Options {
             run.rooms_awake = run.rooms_awake.or(reaches_rooms.then_some(ROOMS_AWAKE));
             run.faults = run.applicable(faults);
             let can_sleep = run.rooms_awake.is_none() || application.has_rooms();
-            if !run.faults.is_empty() && can_sleep {
+            // The last release has no lookups.
+            let is_too_new = self.old && application == Application::Chat;
+            if !run.faults.is_empty() && can_sleep && !is_too_new {
                 runs.push(run);
             } else if named.is_some() {
                 return Err(format!(
@@ -287,7 +290,7 @@ mod tests {
         let some = runs(&["--apps", "ledger,cards", "--faults", "members,restore"]);
         assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);
         let old = runs(&["--old"]);
-        assert_eq!((old.len(), &old[0]), (8, &all[0]));
+        assert_eq!((old.len(), &old[0]), (7, &all[0]));
         assert!(old[1..7].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS[..4]), "{old:?}");
     }
 
@@ -303,6 +306,7 @@ mod tests {
         assert!(error(&["--weather", "rain"]).contains("calm, far, slow or one-way"));
         assert!(error(&["--channel", "relay", "--old"]).contains("--channel tcp"));
         assert!(error(&["--channel", "relay", "--weather", "one-way"]).contains("--channel tcp"));
+        assert!(error(&["--apps", "chat", "--old"]).contains("--apps chat cannot run"));
         assert!(error(&["--apps", "chess"]).contains("ledger, effects"));
         assert!(error(&["--apps", "ledger", "--faults", "kill,restore"]).contains("--faults restore does not apply"));
         assert_eq!(error(&["--keep=1"]), "unknown option \"--keep=1\"");
