@@ -1,6 +1,6 @@
 // The room `account/CALLER` counts a user's free questions to the bot, and erases the user from all workspaces when the account is deleted.
 
-import type { MutationContext } from 'conflux'
+import type { MutationContext, SampleContext } from 'conflux'
 import { DAY, QUESTIONS_A_DAY, accountRoom } from '../rules.ts'
 
 export type State = {
@@ -36,6 +36,9 @@ export const internalMutations = {
     Object.assign(state, initialState)
   },
 }
+
+/** A deleted account can join no workspace, so the simulation rarely deletes one. */
+export const sample = ({ random }: SampleContext<State>) => (random() < 0.02 ? ['close'] : null)
 
 export const ended = ({ closedUntil, questions }: State) => closedUntil === null && questions.count === 0
 

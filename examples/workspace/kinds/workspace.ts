@@ -44,6 +44,7 @@ import {
   uploadsOf,
 } from './workspace-state.ts'
 
+export { invariant, sample } from './workspace-checks.ts'
 export { initialState } from './workspace-state.ts'
 
 type Viewer = ViewContext<State>
