@@ -318,18 +318,19 @@ test('an account joins a limited number of workspaces, and can return to those',
   assert.equal((await ben.query('myWorkspaces')).length, WORKSPACES_MAX)
 })
 
+const memberOf = (name, role) => ({ name, email: `${name}@example.com`, role, joinedAt: 1, read: {} })
+const oldAccount = (isMember, count) => ({
+  version: 2,
+  state: { workspaces: [{ slug: 'acme', isMember }], closedUntil: null, questions: { day: 0, count } },
+})
+
 test('the rooms of the previous version keep their members, limits and erasures', async (t) => {
   const [anna, ben, eve] = ['anna', 'ben', 'eve'].map(callerOf)
-  const member = (name, role) => ({ name, email: `${name}@example.com`, role, joinedAt: 1, read: {} })
-  const account = (isMember, count) => ({
-    version: 2,
-    state: { workspaces: [{ slug: 'acme', isMember }], closedUntil: null, questions: { day: 0, count } },
-  })
   // Ben has never posted, and Eve has left.
   const state = {
     ...app.rooms.workspace.initialState,
     slug: 'acme',
-    members: { [anna]: member('anna', 'owner'), [ben]: member('ben', 'member') },
+    members: { [anna]: memberOf('anna', 'owner'), [ben]: memberOf('ben', 'member') },
     messages: [
       { id: 0, channel: '#general', time: 0, kind: 'user', name: 'eve', text: 'secret', image: null },
     ],
@@ -338,9 +339,9 @@ test('the rooms of the previous version keep their members, limits and erasures'
   }
   const rooms = {
     'workspace/acme': { version: 4, state },
-    [accountRoom(anna)]: account(true, 10),
-    [accountRoom(ben)]: account(true, 0),
-    [accountRoom(eve)]: account(false, 0),
+    [accountRoom(anna)]: oldAccount(true, 10),
+    [accountRoom(ben)]: oldAccount(true, 0),
+    [accountRoom(eve)]: oldAccount(false, 0),
   }
   // `start` warns that the accounts lose their lists.
   t.mock.method(console, 'warn', () => {})
