@@ -72,6 +72,12 @@ pub enum LookupMistake {
     /// A bound has no place in the order of values.
     #[error("a bound of {column:?} is {given}, but must be a string, a number or a boolean")]
     Bound { column: String, given: Value },
+    /// A number bounds a column of texts, in whose order 10 is below 9.
+    #[error(
+        "the bound {given} is a number, but the column {column:?} has texts, among which 10 is below 9: declare the column \
+         as `integer` or `real`, or pass a string"
+    )]
+    NumberBoundsText { column: String, given: Value },
     /// The options are invalid.
     #[error("the options are {given}, but must be like {{ limit: 20, desc: true }}, with a whole number from 0 on")]
     Options { given: Value },
@@ -194,6 +200,9 @@ impl Lookup {
             }
         };
         let table = self.table_in(tables)?;
+        if let Some(column) = bounded {
+            check_order(table, column, &range)?;
+        }
         let (index, equal) =
             self.fitting_index(table, |next| bounded.is_none() || next.map(|(column, _)| column) == bounded)?;
         Ok(IndexScan { table, index, equal, range, is_reversed: self.is_descending, limit })
@@ -277,6 +286,22 @@ impl Lookup {
 
 fn has_order(value: &Value) -> bool {
     value.is_string() || value.is_number() || value.is_boolean()
+}
+
+/// Fails if a bound of a column would be compared as a text, although it is a number.
+fn check_order(table: &Table, column: &str, (lower, upper): &ValueRange) -> Result<(), LookupMistake> {
+    let declared = table.keys.iter().chain(&table.fields).find(|(name, _)| name == column);
+    // Only `room` is not declared.
+    let has_texts = declared.is_none_or(|(_, column_type)| column_type.is_text());
+    for bound in [lower, upper] {
+        if let Bound::Included(value) | Bound::Excluded(value) = bound
+            && has_texts
+            && value.is_number()
+        {
+            return Err(LookupMistake::NumberBoundsText { column: column.into(), given: value.clone() });
+        }
+    }
+    Ok(())
 }
 
 /// Reads bounds such as `{gte: 1, lt: 10}`.
@@ -365,6 +390,7 @@ mod tests {
             (listings().equal("title", 1), "no column \"title\"; the columns are room, id, category, price, seller"),
             (listings().range("price", 1_i64..).range("id", 1_i64..), "both \"price\" and \"id\" have them"),
             (listings().equal("seller", json!(["anna"])), "the condition for \"seller\" is [\"anna\"]"),
+            (listings().range("category", 9_i64..), "the column \"category\" has texts"),
             (listings().range("price", ..f64::NAN), "a bound of \"price\" is null"),
             (listings().limit(1001), "the limit is 1001, but may be at most 1000"),
         ] {
