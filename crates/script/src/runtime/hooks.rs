@@ -37,11 +37,6 @@ impl SharedHeap {
         if !matches!(ended, Ok(Some(()))) {
             effects.listing.failed_timer = self.stranded(kind, state).or_else(|| self.script.failed_timer(state));
         }
-        // An ended room still finishes its jobs.
-        if effects.listing.failed_timer.is_none() {
-            let failed_job = jobs.iter().find_map(|job| job.progress.failure.clone());
-            effects.listing.failed_timer = failed_job.map(|message| Failure { message, at: None });
-        }
         Agenda { wake, presence, jobs, is_ended: ended.map(|ended| ended.is_some()), ..effects }
     }
 

@@ -79,6 +79,11 @@ impl<M> JobPlan<M> {
         self.has_work(now) && self.waits_until.is_none_or(|until| until <= now.instant)
     }
 
+    fn failure(&self) -> Option<&str> {
+        let stored = if self.has_ended { None } else { self.job.progress.failure.as_deref() };
+        self.stall.as_ref().map(|stall| stall.problem.as_str()).or(stored)
+    }
+
     fn progress(&self) -> JobProgress {
         let mut progress = self.job.progress.clone();
         if let Some(stall) = &self.stall {
@@ -112,7 +117,7 @@ pub(super) struct JobPlans<M> {
     queue: BTreeSet<(Instant, RoomName)>,
     /// The rooms with a job that waits to retry a failure.
     by_wall_clock: BTreeSet<(u64, RoomName)>,
-    /// The rooms with a job that has a [`Stall`].
+    /// The rooms with a job that a failure delays.
     stalled: BTreeSet<RoomName>,
     /// The jobs that have ended, each with the number of batches that must be applied before the board shows that.
     uncommitted: VecDeque<(u64, RoomName, String)>,
@@ -246,7 +251,7 @@ impl<M> JobPlans<M> {
         if let Some(time_ms) = of_room.time_ms.take() {
             self.by_wall_clock.remove(&(time_ms, room.clone()));
         }
-        if of_room.jobs.values().any(|plan| plan.stall.is_some()) {
+        if of_room.jobs.values().any(|plan| plan.failure().is_some()) {
             self.stalled.insert(room.clone());
         } else {
             self.stalled.remove(room);
@@ -264,15 +269,11 @@ impl<M> JobPlans<M> {
         self.by_wall_clock.extend(of_room.time_ms.map(|time_ms| (time_ms, room.clone())));
     }
 
-    /// Returns the status warning about a job whose steps have no effect.
+    /// Returns the status warning about a job that a failure delays.
     pub(super) fn problem(&self) -> Option<String> {
         let room = self.stalled.first()?;
-        let stall = self.rooms.get(room)?.jobs.values().find_map(|plan| plan.stall.as_ref())?;
-        Some(format!("room {room:?}: {}", stall.problem))
-    }
-
-    pub(super) fn has_stalled(&self) -> bool {
-        !self.stalled.is_empty()
+        let failure = self.rooms.get(room)?.jobs.values().find_map(JobPlan::failure)?;
+        Some(format!("room {room:?}: {}", one_line(failure)))
     }
 }
 

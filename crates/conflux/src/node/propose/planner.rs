@@ -195,7 +195,7 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     pub(super) fn is_wake_failing(&self) -> bool {
-        self.failing_wakes > 0 || self.jobs.has_stalled()
+        self.failing_wakes > 0
     }
 
     pub(super) fn is_presence_failing(&self) -> bool {
