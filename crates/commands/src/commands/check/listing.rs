@@ -9,7 +9,7 @@ use crate::container::factory::{call_noun, view_names};
 const SAMPLES: u64 = 2_000;
 
 /// Returns the lines that list the container's methods and views, such as `views: mine, all`. Methods are split into
-/// public and internal only if there are views, because end users cannot connect otherwise.
+/// public and internal only if the container has views, because end users cannot connect otherwise.
 pub(super) fn of<C: Container>(container: &C) -> Vec<String> {
     let of_kind = |kind: &RoomKind| {
         let lines = lines(container, Some(&kind.room("r1")), kind.methods.clone(), &kind.views);
@@ -28,7 +28,7 @@ fn lines<C: Container>(container: &C, room: Option<&RoomName>, methods: Vec<Stri
         names => format!("{what}: {}", names.join(", ")),
     };
     let nouns = format!("{}s", call_noun(container));
-    if views.is_empty() {
+    if views.is_empty() && kinds(container).iter().all(|kind| kind.views.is_empty()) {
         return vec![line(&nouns, &methods)];
     }
     let users = container.users();
