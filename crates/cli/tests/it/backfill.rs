@@ -76,14 +76,33 @@ fn a_mistaken_backfill_starts_no_job() {
     let (_place, node) = start("backfill-mistakes", &["free"]);
     let grant_where = |conditions| node.ask(&["each", "users", "grant", "5", "--where", conditions]);
     grant_where(r#"{"plan": "it's gone"}"#).ended_with(0).says(&["no room has a matching row"]);
-    grant_where(r#"{"plam": "free"}"#).ended_with(2).says(&["plam"]);
+    grant_where(r#"{"plam": "free"}"#).ended_with(2).says(&["no column \"plam\"", "room, plan"]);
     grant_where(r#"{"plan": {"gt": "a"}}"#).ended_with(2).says(&["only equalities"]);
     grant_where("[]").ended_with(2).says(&["must be a JSON object"]);
-    node.ask(&["each", "people", "grant"]).ended_with(2).says(&["people"]);
-    node.ask(&["each", "users", "grand"]).ended_with(1).says(&["grand"]);
+    node.ask(&["each", "people", "grant"]).ended_with(2).says(&["no table \"people\"", "users"]);
+    node.ask(&["each", "users", "grand"]).ended_with(2).says(&["no mutation \"grand\"", "grant"]);
     node.ask(&["each", "--follow", "none"]).ended_with(1).says(&["knows no job"]);
     node.ask(&["pending"]).ended_with(0).says(&["no such timers, effects or jobs"]);
     assert_eq!(state(&node, "user/0")["credit"], 0);
+}
+
+#[test]
+fn a_backfill_is_checked_although_no_room_matches() {
+    let place = TestDir::new("backfill-no-match");
+    let node = Node::start(&place.write("app.js", USERS.replace(", indexes: [['plan']]", "")), &[]);
+    node.ask(&["each", "users", "grant", "5"]).ended_with(0).says(&["no room has a matching row"]);
+    node.ask(&["each", "users", "grand"]).ended_with(2).says(&["no mutation \"grand\""]);
+    let unindexed = node.ask(&["each", "users", "grant", "5", "--where", r#"{"plan": "free"}"#]);
+    unindexed.ended_with(2).says(&["add ['plan'] to its `indexes`"]);
+}
+
+#[test]
+fn the_clusters_refusal_of_a_backfill_has_one_prefix() {
+    let (_place, node) = start("backfill-refused", &["free"]);
+    let conditions = json!({"plan": "x".repeat(5000)}).to_string();
+    node.ask(&["perform", "join", &json!("x".repeat(5000)).to_string(), "--room", "user/1"]).ended_with(0);
+    let refused = node.ask(&["each", "users", "grant", "5", "--where", &conditions]);
+    refused.ended_with(1).says(&["refused: each got conditions"]);
 }
 
 #[cfg(unix)]
@@ -91,7 +110,9 @@ fn a_mistaken_backfill_starts_no_job() {
 fn a_failing_job_is_shown_outlives_its_command_and_is_cancelled() {
     let (_place, node) = start("backfill-failing", &["free", "odd", "free"]);
     let id = stalled_job(&node);
-    node.ask(&["status"]).ended_with(1).prints(&["jobs: 1 open", &id, "user/2", "an odd plan", "attention (jobs)"]);
+    let status = node.ask(&["status"]).ended_with(1);
+    let status = status.prints(&["jobs: 1 open", &id, "user/2", "an odd plan", "attention (jobs)"]);
+    assert!(!status.stdout.contains("attention (timers)"), "{}", status.stdout);
     node.ask(&["pending"]).ended_with(0).prints(&[&id, "job grant in users"]);
     let job = node.ask(&["pending", "--json"]).ended_with(0).answers()[0]["job"].take();
     assert_eq!((&job["rooms"], &job["aside"][0]["room"]), (&json!(2), &json!("user/1")));

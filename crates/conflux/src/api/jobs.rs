@@ -52,6 +52,7 @@ impl<C: Container> Node<C> {
                 return Err(MemberError::Deadline(self.core().node.options.deadline, error.to_string()));
             }
             Err(PerformError::Closed { .. }) => return Err(MemberError::Closed),
+            Err(PerformError::Failed { failure, .. }) => return Err(refused(failure)),
             Err(error) => return Err(refused(error)),
         };
         let result = action.as_deref().and_then(Payload::mutation_result);

@@ -48,7 +48,7 @@ pub(crate) const TEXT: &str = concat!(
     "return { holds, holdsForAll, lentRooms, consult, listEffects, invent, copyContext, runView, viewReturned, viewIsEndless, viewThrew, runDisguise,\n",
     "  get wasUserRead() { return wasUserRead; }, adopt, notInitial, run, trace, get methods() { return methods; }, select, sortRoom,\n",
     "  get viewFunctions() { return viewFunctions; }, methodContext, exported, plainThis, reduce, clock,\n",
-    "  refusals, mistakes, requests, mutationContext, startJob, updateSchedule, mutationReturned, mutationLeft, checkResult, problemOf,\n",
+    "  refusals, mistakes, requests, mutationContext, startJob, jobRefused, updateSchedule, mutationReturned, mutationLeft, checkResult, problemOf,\n",
     "  MESSAGES, DRAFT_ERRORS, noteBounds, runGuard, fingerprintOf, setFingerprint,\n",
     "  failed, returned, threw, broke, unsettled, changeIsLost, draftState, plainList, shift, unshift, splice,\n",
     "  slice, concat, whereAmI, keep, seal, sealText, get plain() { return plain; }, get migrate() { return migrator; } };\n",

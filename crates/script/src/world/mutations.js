@@ -63,6 +63,9 @@ function startJob(before, [table, conditions, mutation, args]) {
   return stringify(planning.each(table, conditions, mutation, args));
 }
 
+// The outcome of an operator's job that cannot start. A TypeError describes the operator's mistake, and needs no prefix.
+const jobRefused = (name, error) => (error instanceof TypeError ? failed(error.message) : threw(name, error));
+
 const updateSchedule = (draft) => scheduling.applyRequests(draft, requests, time);
 
 // The outcome of a mutation that returned what JSON cannot hold.

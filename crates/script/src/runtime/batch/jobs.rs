@@ -134,7 +134,7 @@ impl<'a> BatchRunner<'_, 'a> {
         let result: String = match function(&self.ctx, "startJob")?.call((schedule, arguments)) {
             Ok(result) => result,
             Err(error) => {
-                let line: String = function(&self.ctx, "threw")?.call((EACH, thrown(&self.ctx, error)?))?;
+                let line: String = function(&self.ctx, "jobRefused")?.call((EACH, thrown(&self.ctx, error)?))?;
                 return Ok(placed_decision(&line, &None));
             }
         };

@@ -1,5 +1,6 @@
 //! `conflux each`: starts a job, such as a backfill, and follows it.
 
+mod check;
 mod follow;
 mod look;
 mod matching;
@@ -15,6 +16,7 @@ use conflux_http::client::{Client, random_request_id};
 use serde_json::{Map, Value, json};
 use tokio::task::spawn_blocking;
 
+use self::check::check_job;
 use self::follow::{Ending, Follower, Until};
 use self::look::{Look, look};
 use self::matching::{MatchingRooms, matching_rooms};
@@ -123,6 +125,7 @@ impl EachOptions {
         let mutation = self.mutation.clone().expect("it is required without --follow");
         let args = parser::arguments(&self.arguments).map_err(Refusal::new)?;
         let conditions = self.conditions.clone().unwrap_or_default();
+        waiting("checking the job", || check_job(client, &table, &conditions, &mutation))?;
         let matching = waiting("counting the rooms", || matching_rooms(client, &table, &conditions))?;
         let Some(MatchingRooms { count, first }) = matching else { return Ok(None) };
 
