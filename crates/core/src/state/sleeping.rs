@@ -24,6 +24,8 @@ pub struct Sleeping {
     flushed: Option<Arc<dyn ColdRows>>,
     since: Index,
     changes: OrdMap<RoomName, RowChange>,
+    /// Whether `changes` may lack rooms that have woken. Until the first snapshot, it has every transition of the log.
+    may_lack_woken: bool,
     /// The timers of the rows in `changes`.
     timers: OrdSet<(Due, RoomName)>,
     /// The length of the entries for `changes`.
@@ -42,7 +44,7 @@ impl Sleeping {
     /// # Errors
     /// Fails if the bytes cannot be read, or are not entries.
     pub fn read(since: Index, totals: Totals, input: &mut dyn Read, length: u64) -> io::Result<Sleeping> {
-        let mut sleeping = Sleeping { since, totals, ..Sleeping::default() };
+        let mut sleeping = Sleeping { since, totals, may_lack_woken: true, ..Sleeping::default() };
         for entry in entries(input, length) {
             let (room, change) = entry?;
             sleeping.put(room, change);
@@ -125,7 +127,7 @@ impl Sleeping {
         for (room, change) in self.changes.iter().filter(|(_, change)| is_needed(change)) {
             next.put(room.clone(), change.clone());
         }
-        *self = Sleeping { flushed, ..next };
+        *self = Sleeping { flushed, may_lack_woken: true, ..next };
     }
 
     /// Returns these rooms as of the last flush, for a planted bug.
@@ -285,8 +287,8 @@ impl Sleeping {
             return Ok(Some(Vec::new()));
         }
         let earlier = match &self.flushed {
-            // Without a cold store, the changes may lack the rooms that have woken.
-            None => None,
+            None if self.may_lack_woken => None,
+            None => Some(Vec::new()),
             Some(_) if since >= self.since => Some(Vec::new()),
             Some(flushed) => flushed.changed_since(since)?,
         };
@@ -402,5 +404,31 @@ impl Read for Export {
             self.fill().map_err(io::Error::other)?;
         }
         self.buffer.read(into)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::transition::{Alarms, Row};
+
+    #[test]
+    fn the_changed_rooms_are_known_until_the_first_snapshot() {
+        let room = |name: &str| RoomName::new(name).unwrap();
+        let row = Row { bytes: Arc::from(b"{}".as_slice()), alarms: Alarms::default() };
+        let mut sleeping = Sleeping::default();
+        for (index, name) in [(1, "asleep"), (2, "woken"), (3, "late")] {
+            sleeping.apply(&room(name), &Transition::Sleep(row.clone()), Index(index));
+        }
+        sleeping.apply(&room("woken"), &Transition::Load { row, converted: None }, Index(4));
+        assert_eq!(sleeping.changed_since(Index(2)).unwrap(), Some(vec![room("late"), room("woken")]));
+
+        // Neither a snapshot nor a node without a cold store keeps the room that has woken.
+        let (since, mut rows) = sleeping.export(Index(0)).unwrap();
+        let mut restored = Sleeping::read(since, sleeping.totals(), &mut rows.reader, rows.length).unwrap();
+        restored.changed_at = sleeping.changed_at;
+        assert_eq!(restored.changed_since(Index(2)).unwrap(), None);
+        sleeping.rebase(None);
+        assert_eq!(sleeping.changed_since(Index(2)).unwrap(), None);
     }
 }

@@ -137,6 +137,13 @@ impl Database {
         let asleep =
             if has_sleepers { source.sleeping().changed_since(since).ok().flatten() } else { Some(Vec::new()) };
         if asleep.is_none() {
+            // A new file is built in any case.
+            if since > Index(0) {
+                tracing::info!(
+                    "the tables are built again, because the node cannot list the rooms that have slept or woken since \
+                     index {since}"
+                );
+            }
             for stored in self.meta.tables.values_mut() {
                 stored.build = Some(Default::default());
             }
