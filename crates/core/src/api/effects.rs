@@ -89,7 +89,7 @@ pub struct Listing {
     pub closed: Vec<Arc<str>>,
     /// Whether further effects or changes follow in the next listing, even if the state stays the same.
     pub has_more: bool,
-    /// The failure of a timer or a job that waits for another attempt. It is reported, but holds up no other work.
+    /// The failure of a timer that waits for another attempt. It is reported, but holds up no other work.
     pub failed_timer: Option<Failure>,
     /// The bookmark for the next listing.
     pub bookmark: Option<Bookmark>,
