@@ -53,7 +53,7 @@ const FREQUENT: [Search; 6] = [
     (Bug::UniqueSkipsQueued, Operation::Nothing, 0),
     (Bug::SecondAlsoSeesOldState, Operation::Nothing, 0),
     (Bug::CursorIsACount, Operation::Nothing, 0),
-    (Bug::RejectionBlocksJob, Operation::Nothing, 0),
+    (Bug::RejectionBlocksJob, Operation::Nothing, 3),
 ];
 
 /// The bugs that need a coincidence.
