@@ -5,8 +5,12 @@
 /** The number of seats that may be taken at once. */
 export const QUOTA = 100
 
+/** Users can call only the kinds that have a view. */
+const NO_DATA = { nothing: () => null }
+
 const user = {
   initialState: {},
+  views: NO_DATA,
   /** @type {Functions} */
   mutations: {
     // A handle of `null` never conflicts, so such a call writes its row without a lookup.
@@ -25,6 +29,7 @@ const user = {
 
 const seat = {
   initialState: {},
+  views: NO_DATA,
   /** @type {Functions} */
   mutations: {
     take(call, event) {
@@ -40,6 +45,7 @@ const seat = {
 
 const follower = {
   initialState: { following: {}, inbox: [] },
+  views: NO_DATA,
   /** @type {Functions} */
   mutations: {
     follow({ state }, room) {
@@ -75,6 +81,7 @@ const seller = {
 
 const counter = {
   initialState: { count: 0 },
+  views: NO_DATA,
   /** @type {Functions} */
   mutations: {
     add({ state }) {
