@@ -23,11 +23,15 @@ use crate::tables::change_log::ChangeLog;
 use crate::tables::locking::lock;
 use crate::tables::overlay::{OverlayError, RoomsAt, RunStart};
 use crate::tables::pin::PinnedCopy;
+use crate::tables::read_ahead::{DiskWatch, PostponedScan, bytes_read_by_thread};
 use crate::tables::results::{TableFault, TableFaultKind};
 use crate::tables::shared::{Reading, Tables};
 use crate::tables::source::{FindRowsError, RowSource};
 use crate::tables::sqlite::{Database, OverlayTable};
 use crate::tables::table_clock::PATIENCE;
+
+/// Beyond this many postponed scans, lookups wait for the disk themselves.
+const POSTPONED_MAX: usize = 4096;
 
 struct Finder {
     tables: Arc<Tables>,
@@ -59,6 +63,12 @@ struct FinderState {
     outages: BTreeMap<String, Outage>,
     /// Whether the log has reported a failure to pin a copy, since the last success.
     has_warned: bool,
+    /// The scans whose pages are to be read off the leader's task, and whether a task is at that.
+    postponed: Vec<PostponedScan>,
+    is_reading_ahead: bool,
+    /// Whether the last run with lookups was discarded for the disk. The next is not, or a stream of new calls could keep all
+    /// runs from standing.
+    has_just_postponed: bool,
     is_ended: bool,
 }
 
@@ -71,6 +81,10 @@ struct Run {
     has_searched: bool,
     /// The time of its lookups.
     took: Duration,
+    disk: DiskWatch,
+    /// The position of the last call whose lookup was answered.
+    answered: Option<usize>,
+    postponed: Vec<PostponedScan>,
 }
 
 /// The first and the last of the lookups that have found one table not ready.
@@ -80,6 +94,19 @@ struct Outage {
 }
 
 impl Run {
+    fn new(source: Box<dyn RowSource>, index: Index, holds: Holds) -> Run {
+        Run {
+            source,
+            index,
+            holds,
+            has_searched: false,
+            took: Duration::ZERO,
+            disk: DiskWatch::default(),
+            answered: None,
+            postponed: Vec::new(),
+        }
+    }
+
     fn absent_rows(&self, room: &RoomName, table: &Table) -> Result<Vec<Replacement>, FindRowsError> {
         let found = self.source.rows(None, &[Some(room.clone())], &[table])?;
         Ok(found.into_iter().flat_map(|(_, _, replacements)| replacements).collect())
@@ -91,6 +118,7 @@ impl Finder {
         &self,
         call: &Seeker,
         scan: &IndexScan<'_>,
+        reads_rows: bool,
         read: impl FnOnce(&mut OverlayTable, &Database) -> Result<R, TableFault>,
     ) -> Result<R, LookupError> {
         let table = scan.table;
@@ -103,6 +131,18 @@ impl Finder {
             return Err(OverlayError::Behind.for_lookup(table));
         }
 
+        // A call that has begun continues, because it could otherwise need a run for each of its lookups.
+        let has_begun = run.answered == Some(call.nth);
+        let may_postpone = !state.has_just_postponed && state.postponed.len() + run.postponed.len() < POSTPONED_MAX;
+        if run.disk.has_waited && !has_begun && may_postpone {
+            if let Some(run) = &mut state.run {
+                run.postponed.push(PostponedScan::of(scan, reads_rows));
+            }
+            let until = begun + PATIENCE - self.created;
+            reach::note_table_wait(call.nth, TableWait { announcements: state.announcements, until });
+            return Err(OverlayError::Behind.for_lookup(table));
+        }
+
         state.used_at = Some(begun);
         let mut pinned = lock(&self.tables.pin_slot.pinned);
         let result = self.search(&mut state, &mut pinned, call, table, read);
@@ -112,6 +152,10 @@ impl Finder {
         drop(pinned);
         if let Some(run) = &mut state.run {
             run.took += begun.elapsed();
+            run.answered = Some(call.nth);
+            if self.tables.has_file() {
+                run.disk.update(run.took, bytes_read_by_thread);
+            }
         }
 
         match result {
@@ -211,10 +255,10 @@ impl Finder {
 
 impl TableReader for Finder {
     fn find(&self, call: &Seeker, scan: &IndexScan<'_>) -> Result<Vec<FoundRow>, LookupError> {
-        self.answer(call, scan, |rows, database| rows.find(database, scan))?
+        self.answer(call, scan, true, |rows, database| rows.find(database, scan))?
     }
 
     fn count(&self, call: &Seeker, scan: &IndexScan<'_>) -> Result<usize, LookupError> {
-        self.answer(call, scan, |rows, database| rows.count(database, scan))
+        self.answer(call, scan, false, |rows, database| rows.count(database, scan))
     }
 }

@@ -27,6 +27,7 @@ mod parameters;
 mod pin;
 mod preparation;
 mod preparer;
+mod read_ahead;
 mod reads;
 mod results;
 mod run;

@@ -56,7 +56,7 @@ impl ForkTables {
         holds: Holds,
         work: impl FnOnce() -> T,
     ) -> (T, Duration) {
-        lock(&self.finder.state).run = Some(Run { source, index, holds, has_searched: false, took: Duration::ZERO });
+        lock(&self.finder.state).run = Some(Run::new(source, index, holds));
         let done = with_reader(self.finder.clone(), work);
         (done, self.end_run())
     }
@@ -67,6 +67,11 @@ impl ForkTables {
         state.turn = None;
         if state.keeper.is_none() {
             state.keeper = Some(process::spawn(self.finder.clone().keep(self.wake.clone())).abort_handle());
+        }
+        state.has_just_postponed = !run.postponed.is_empty();
+        state.postponed.extend(run.postponed);
+        if !state.postponed.is_empty() && !std::mem::replace(&mut state.is_reading_ahead, true) {
+            process::spawn(self.finder.clone().read_postponed(self.wake.clone()));
         }
         run.took
     }
@@ -106,6 +111,23 @@ impl Finder {
             if !self.end_pause() {
                 return wake.notify_one();
             }
+        }
+    }
+
+    /// Reads the pages of the postponed scans until none is left, and lets their calls run again.
+    async fn read_postponed(self: Arc<Self>, wake: Arc<Notify>) {
+        loop {
+            let scans = {
+                let mut state = lock(&self.state);
+                state.is_reading_ahead = !state.postponed.is_empty() && !state.is_ended;
+                if !state.is_reading_ahead {
+                    return;
+                }
+                std::mem::take(&mut state.postponed)
+            };
+            self.tables.read_ahead(scans).await;
+            lock(&self.state).announcements += 1;
+            wake.notify_one();
         }
     }
 

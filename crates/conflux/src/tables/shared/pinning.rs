@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use conflux_core::Index;
 
+use crate::base::process;
 use crate::tables::locking::lock;
 use crate::tables::overlay::{Base, Overlay, RoomsAt};
 use crate::tables::pin::PinnedCopy;
+use crate::tables::read_ahead::{PostponedScan, read_ahead};
 use crate::tables::results::{BEHIND, SqlError, TableFault};
-use crate::tables::shared::{Inspected, Reading, Tables, WriterProgress};
+use crate::tables::shared::{Inspected, Reading, SqlLane, Tables, WriterProgress};
 use crate::tables::source::RowSource;
 use crate::tables::sqlite::Database;
 
@@ -41,6 +43,22 @@ impl Tables {
         let after = lock(&self.settled).clone().filter(|after| Arc::ptr_eq(&before, after))?;
         let overlay = Overlay::attach(&database, after.base().ok()?).ok()?;
         Some(PinnedCopy { database: Some(database), overlay, serial: after.serial })
+    }
+
+    /// Brings the pages of `scans` into the cache of the operating system.
+    pub(in crate::tables) async fn read_ahead(&self, scans: Vec<PostponedScan>) {
+        // Calls wait for these reads, as sign-ins do for the others in this lane.
+        let permit = self.readers[SqlLane::Accounts as usize].clone().acquire_owned().await;
+        let Some(path) = self.path.clone() else { return };
+        if self.is_closing() {
+            return;
+        }
+        // The lookups meet any fault again, and report it.
+        let _ = process::off_task(move || {
+            let _permit = permit;
+            read_ahead(&path, scans)
+        })
+        .await;
     }
 
     /// Like [`read`](Self::read), but only if the turn is free now.
