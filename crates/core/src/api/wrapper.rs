@@ -2,6 +2,7 @@
 
 pub use serde_json::Value;
 
+pub use crate::api::table_reader::AwakeRooms;
 pub use crate::api::table_rows::Replacements;
 
 /// Expands to the associated types and methods of `Container` for a wrapper around a container of type `$C`.
@@ -262,7 +263,7 @@ macro_rules! forward_runtime {
                 $inner(self).runtime().rows(earlier, state, rooms, tables)
             }
 
-            fn awake_rooms(&self, state: &$C::State) -> Option<::std::sync::Arc<dyn $crate::lookups::AwakeRooms>> {
+            fn awake_rooms(&self, state: &$C::State) -> Option<::std::sync::Arc<dyn $crate::wrapper::AwakeRooms>> {
                 $inner(self).runtime().awake_rooms(state)
             }
         }
