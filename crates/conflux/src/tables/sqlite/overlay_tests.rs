@@ -434,6 +434,21 @@ fn a_table_that_lacks_too_many_rows_waits_for_a_later_copy() {
 }
 
 #[test]
+fn a_table_that_is_being_built_is_not_searched() {
+    let mut model = Model::new(1);
+    let base = Base { schema: model.schema.clone(), building: 1, state: None };
+    model.overlay.rebase(&model.database, base).unwrap();
+    assert!(matches!(model.overlay.table(&model.database, "items"), Err(OverlayError::Behind)));
+    #[cfg(feature = "bugs")]
+    {
+        use conflux_core::bugs::{Bug, plant};
+
+        plant(Some(Bug::HalfBuiltTableIsSearched));
+        assert!(model.overlay.table(&model.database, "items").is_ok());
+    }
+}
+
+#[test]
 fn the_journal_begins_again_although_a_copy_is_always_pinned() {
     const ROW_BYTES: u64 = 100_000;
     let directory = tempfile::tempdir().unwrap();

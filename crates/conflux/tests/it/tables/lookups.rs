@@ -338,14 +338,9 @@ async fn lookups_continue_through_an_upgrade(disk: FileDisk, rooms: usize, is_pr
     upgraded.map_err(|error| error.to_string()).and(counted)
 }
 
-/// The build of this many rooms takes two passes.
-async fn lookups_wait_for_a_build() -> Checked {
-    lookups_continue_through_an_upgrade(simulated_disk(), 1100, false).await
-}
-
 #[test]
-fn a_lookup_waits_until_its_table_is_built() {
-    simulated(lookups_wait_for_a_build()).unwrap();
+fn lookups_stay_exact_through_an_unprepared_deploy() {
+    simulated(lookups_continue_through_an_upgrade(simulated_disk(), 1100, false)).unwrap();
 }
 
 #[test]
@@ -363,8 +358,6 @@ fn bugs_of_the_leaders_lookups_are_found() {
     assert!(simulated(the_first_lookup_waits_for_the_writer()).is_err());
     plant(Some(Bug::LookupPassesImport));
     assert!(simulated(only_an_import_stops_lookups()).is_err());
-    plant(Some(Bug::HalfBuiltTableIsSearched));
-    assert!(simulated(lookups_wait_for_a_build()).is_err());
 }
 
 /// Returns the rejection of a dry run of a claim.
