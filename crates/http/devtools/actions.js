@@ -99,7 +99,7 @@ export function mount(root) {
     type: 'search',
     placeholder: 'Caller',
     'aria-label': 'Only this caller',
-    oninput: typed,
+    oninput: debounce(() => update({ caller: caller.value.trim() }), 200),
   })
   const rejected = h('input', { type: 'checkbox', onchange: reload })
   const pause = button(null, () => setPaused(!isPaused), { class: 'pause' })
@@ -220,7 +220,7 @@ export function mount(root) {
   const filters = () => ({
     search: search.value.trim(),
     method: method.value.trim(),
-    caller: caller.value.trim(),
+    caller: app.caller,
     rejected: rejected.checked,
     room: app.room,
   })
@@ -408,6 +408,10 @@ export function mount(root) {
   )
   poll(root, addOldValues, { every: 200 })
   setPaused(false)
+  subscribe(['caller'], () => {
+    if (caller.value.trim() !== app.caller) caller.value = app.caller
+    reload()
+  })
   subscribe(['node', 'epoch', 'room', 'role'], () => {
     counted = { index: 0, ms: 0 }
     reload()

@@ -40,6 +40,7 @@
  * @property {number} epoch Increases when the history starts again. Panels then drop what they have loaded.
  * @property {number | null} index The index that the page shows; `null` for the live state.
  * @property {string | null} room The room that the page shows; `null` for all rooms.
+ * @property {string} caller The caller whose calls and failures the page lists; empty for all callers.
  * @property {Edit[]} edits The what-if edits, sorted by index.
  * @property {Edit[]} offered The replacements of a link, which run only after an `admin` accepts them.
  * @property {number | null} selected The index of the action whose details are open.
@@ -61,6 +62,7 @@ export const app = {
   epoch: 0,
   index: null,
   room: null,
+  caller: '',
   edits: [],
   offered: [],
   selected: null,

@@ -52,6 +52,7 @@ export function syncFragment(tabs) {
         app.role === null || app.cluster?.nodes.some(({ name, up }) => up && name === node) ? node : app.node,
       index: indexOf(given.get('index')),
       room: given.get('room') || null,
+      caller: given.get('caller') ?? '',
       selected: indexOf(given.get('action')),
       edits: edits.filter((edit) => !offered.includes(edit)),
       offered,
@@ -68,6 +69,7 @@ export function syncFragment(tabs) {
       tab,
       node,
       room,
+      caller: app.caller || null,
       index,
       action: selected,
       edits: edits.length > 0 ? JSON.stringify(edits) : null,
@@ -92,7 +94,7 @@ export function syncFragment(tabs) {
   })
   // Browsers limit the rate of `replaceState`, which a drag of the slider would exceed.
   subscribe(
-    ['tab', 'node', 'index', 'room', 'selected', 'edits', 'offered', 'drawer', 'history'],
+    ['tab', 'node', 'index', 'room', 'caller', 'selected', 'edits', 'offered', 'drawer', 'history'],
     debounce(write, 150),
   )
 }

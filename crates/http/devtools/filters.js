@@ -1,0 +1,47 @@
+// Links that filter the page by a caller or a room.
+
+import { update } from './app.js'
+import { button } from './dom.js'
+import { clip, shortIds } from './values.js'
+
+/**
+ * @typedef {object} LinkOptions
+ * @property {import('./app.js').Tab} [tab] The tab that the click shows; Actions by default.
+ * @property {boolean} [isTabStop] `false` in a list whose rows take the keyboard's focus.
+ */
+
+/**
+ * @param {'caller' | 'room'} filter
+ * @param {string} value
+ * @param {LinkOptions} options
+ */
+function filterLink(filter, value, { tab = 'actions', isTabStop = true }) {
+  /** @param {MouseEvent} event */
+  function apply(event) {
+    // The row around the link has an action of its own.
+    event.stopPropagation()
+    update({ tab, selected: null, [filter]: value })
+  }
+  return button(clip(shortIds(value), 120), apply, {
+    class: 'link filter',
+    title: `Show only the ${filter} ${value}`,
+    tabindex: isTabStop ? null : -1,
+    'data-key': `${filter} ${value}`,
+  })
+}
+
+/**
+ * Shows a caller. A click lists only the caller's calls.
+ *
+ * @param {string} id
+ * @param {LinkOptions} [options]
+ */
+export const callerLink = (id, options = {}) => filterLink('caller', id, options)
+
+/**
+ * Shows a room. A click makes it the page's room, and lists its calls.
+ *
+ * @param {string} name
+ * @param {LinkOptions} [options]
+ */
+export const roomLink = (name, options = {}) => filterLink('room', name, options)
