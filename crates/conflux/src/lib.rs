@@ -130,7 +130,7 @@ pub use base::platform;
 #[doc(hidden)]
 pub use base::settings;
 #[doc(hidden)]
-pub use base::{activity, duration, memory, private_files, shell, test_clock};
+pub use base::{activity, duration, function_runs, memory, private_files, shell, test_clock};
 pub use base::{address, options, process, secret, text_file};
 pub use node::health::{metrics, status};
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::base::agreed_clock::AgreedClock;
+use crate::base::function_runs::FunctionRuns;
 use crate::base::notice::Notice;
 
 /// The number of events that are kept of each kind, so that many requests hide no error.
@@ -82,13 +83,15 @@ struct RecentActivity {
 pub struct Activity {
     clock: AgreedClock,
     recent: Mutex<RecentActivity>,
+    /// The counts, outcomes and durations of the application's functions.
+    pub runs: FunctionRuns,
     /// The status warning while the server functions are down.
     pub(crate) notice: Notice,
 }
 
 impl Activity {
     pub(crate) fn new(clock: AgreedClock) -> Activity {
-        Activity { clock, recent: Mutex::default(), notice: Notice::default() }
+        Activity { clock, recent: Mutex::default(), runs: FunctionRuns::default(), notice: Notice::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, RecentActivity> {

@@ -8,6 +8,7 @@ pub(crate) mod clock;
 pub(crate) mod crypto;
 pub mod duration;
 pub(crate) mod fair;
+pub mod function_runs;
 pub(crate) mod histogram;
 pub(crate) mod inline_task;
 pub(crate) mod json;

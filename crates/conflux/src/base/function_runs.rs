@@ -1,0 +1,176 @@
+//! Counts the runs of each of the application's functions on this node, by outcome and by duration.
+
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use conflux_core::addressing::kinds;
+use conflux_core::{Container, RoomName, room_kind};
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use crate::base::failures::FunctionType;
+use crate::base::histogram::{Distribution, TIME_BOUNDS_US};
+
+/// The number of functions that are counted under their own names. Each name adds about twenty series to the metrics.
+const FUNCTIONS_MAX: usize = 256;
+
+/// The name under which all further functions of a type are counted.
+const OTHER: FunctionName<'static> = FunctionName { kind: None, name: "(other)" };
+
+/// The way in which a run has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The function has returned.
+    Done,
+    /// The function has refused its caller on purpose.
+    Rejected,
+    /// The function has thrown an error, or a limit has stopped it.
+    Failed,
+}
+
+/// The name of a function in reports and metrics. It is displayed as `kind.name`, or as `name` without a kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FunctionName<'a> {
+    pub(crate) kind: Option<&'a str>,
+    pub(crate) name: &'a str,
+}
+
+impl<'a> FunctionName<'a> {
+    /// Names the function `name` of a room. The kind is left out unless the container declares it.
+    pub(crate) fn in_room<C: Container>(container: &'a C, room: Option<&RoomName>, name: &'a str) -> Self {
+        let kind = room_kind::find(kinds(container), room).map(|kind| kind.name.as_str());
+        FunctionName { kind, name }
+    }
+}
+
+impl fmt::Display for FunctionName<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            Some(kind) => write!(formatter, "{kind}.{}", self.name),
+            None => formatter.write_str(self.name),
+        }
+    }
+}
+
+/// The runs of one function.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RunCounts {
+    /// The number of runs that have returned.
+    pub done: u64,
+    /// The number of runs that have refused their callers.
+    pub rejected: u64,
+    /// The number of runs that have failed.
+    pub failed: u64,
+    /// The time of all runs.
+    pub time: Duration,
+    /// The number of runs up to each of `TIME_BOUNDS_US`, and above the last.
+    buckets: [u64; TIME_BOUNDS_US.len() + 1],
+}
+
+impl RunCounts {
+    fn add_run(&mut self, outcome: Outcome, took: Duration) {
+        match outcome {
+            Outcome::Done => self.done += 1,
+            Outcome::Rejected => self.rejected += 1,
+            Outcome::Failed => self.failed += 1,
+        }
+        self.time = self.time.saturating_add(took);
+        let took_us = took.as_micros();
+        self.buckets[TIME_BOUNDS_US.partition_point(|bound| u128::from(*bound) < took_us)] += 1;
+    }
+
+    /// Returns the durations of the runs, in microseconds.
+    #[must_use]
+    pub fn durations(&self) -> Distribution {
+        let sum = u64::try_from(self.time.as_micros()).unwrap_or(u64::MAX);
+        Distribution { bounds: TIME_BOUNDS_US, counts: self.buckets.to_vec(), sum }
+    }
+}
+
+/// A function with its runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CountedFunction {
+    /// The function's type.
+    pub function_type: FunctionType,
+    /// The function's name.
+    pub function: String,
+    /// Its runs.
+    pub runs: RunCounts,
+}
+
+/// The parts of a name stay separate, so that counting a run formats nothing.
+struct Series {
+    function_type: FunctionType,
+    kind: Option<SmolStr>,
+    name: SmolStr,
+    runs: RunCounts,
+}
+
+impl Series {
+    fn name(&self) -> FunctionName<'_> {
+        FunctionName { kind: self.kind.as_deref(), name: &self.name }
+    }
+}
+
+/// The functions that have run, sorted by type and name.
+#[derive(Default)]
+pub(crate) struct RunTable(Vec<Series>);
+
+impl RunTable {
+    /// Counts a run of a function that the application declares.
+    pub(crate) fn add(
+        &mut self,
+        function_type: FunctionType,
+        name: FunctionName<'_>,
+        outcome: Outcome,
+        took: Duration,
+    ) {
+        let position = self.find(function_type, name).unwrap_or_else(|_| self.begin_series(function_type, name));
+        self.0[position].runs.add_run(outcome, took);
+    }
+
+    fn find(&self, function_type: FunctionType, name: FunctionName<'_>) -> Result<usize, usize> {
+        self.0.binary_search_by(|series| (series.function_type as u8, series.name()).cmp(&(function_type as u8, name)))
+    }
+
+    /// Returns the position of the series for a function that has none of its own yet.
+    #[cold]
+    fn begin_series(&mut self, function_type: FunctionType, name: FunctionName<'_>) -> usize {
+        let name = if self.0.len() < FUNCTIONS_MAX { name } else { OTHER };
+        self.find(function_type, name).unwrap_or_else(|position| {
+            let kind = name.kind.map(SmolStr::new);
+            self.0.insert(position, Series { function_type, kind, name: name.name.into(), runs: RunCounts::default() });
+            position
+        })
+    }
+}
+
+/// The runs of the application's functions since the node started.
+#[derive(Default)]
+pub struct FunctionRuns(Mutex<RunTable>);
+
+impl FunctionRuns {
+    /// Counts a run. The application must have declared `function`: a name that a user has chosen would use up a series.
+    pub fn record(&self, function_type: FunctionType, function: &str, outcome: Outcome, took: Duration) {
+        self.lock().add(function_type, FunctionName { kind: None, name: function }, outcome, took);
+    }
+
+    /// Locks the table, so that several runs can be counted at once.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, RunTable> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the functions that have run, by type and name.
+    #[must_use]
+    pub fn read(&self) -> Vec<CountedFunction> {
+        let counted = |series: &Series| CountedFunction {
+            function_type: series.function_type,
+            function: series.name().to_string(),
+            runs: series.runs.clone(),
+        };
+        self.lock().0.iter().map(counted).collect()
+    }
+}
