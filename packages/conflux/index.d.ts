@@ -201,7 +201,7 @@ declare namespace conflux {
   }
 
   /**
-   * The lookups of a call in the tables of all rooms. They see the state before the call, and need a script with rooms.
+   * The lookups of a call in the tables of all rooms. They see the state before the running mutation, and need a script with rooms.
    * `docs/reference/lookups.md` has the rules and limits.
    *
    * With {@link Register}, TypeScript checks the table, the conditions and the index. Declare the tables with `checkedTables` or `as const`.

@@ -11,6 +11,7 @@ use rquickjs::{Array, Ctx, Exception, Value};
 use crate::base::call::Method;
 use crate::draft::types::Drafts;
 use crate::runtime::exports::{Script, message, world};
+use crate::runtime::rooms::key;
 use crate::tree::Tree;
 use crate::tree::reads::ReadSet;
 
@@ -43,6 +44,8 @@ struct ReachingRun {
     reacher: Reacher,
     /// The state of all rooms.
     rooms: Tree,
+    /// The same with the changes of the call's earlier mutations, if there are any.
+    changed: Option<Tree>,
     reach: Reach,
     /// The rooms whose states are in the prelude's array `lentRooms`, in that order.
     lent: Vec<RoomName>,
@@ -76,7 +79,8 @@ impl Reaching {
                 Reacher::Call { is_mutation: true, .. } => Reach::of_mutation(own),
                 _ => Reach::new(own),
             };
-            *self.run() = Some(ReachingRun { reacher, rooms, reach, lent: Vec::new(), queue: VecDeque::new() });
+            let run = ReachingRun { reacher, rooms, changed: None, reach, lent: Vec::new(), queue: VecDeque::new() };
+            *self.run() = Some(run);
         }
     }
 
@@ -85,14 +89,25 @@ impl Reaching {
         self.script.get()
     }
 
-    /// Returns the running call as one that searches the state before it. Returns `None` if no call is running.
+    /// Returns the running call as one that searches the state before its present function. Returns `None` if no call is running.
     pub(crate) fn seeker(&self) -> Option<Seeker> {
         let script = self.script.get()?;
         match self.run().as_ref()? {
-            ReachingRun { reacher: Reacher::Call { nth, .. }, rooms, .. } => {
-                Some(Seeker { rooms: script.awake_rooms(rooms), nth: *nth })
+            ReachingRun { reacher: Reacher::Call { nth, .. }, rooms, changed, .. } => {
+                Some(Seeker { rooms: script.awake_rooms(changed.as_ref().unwrap_or(rooms)), nth: *nth })
             }
             ReachingRun { reacher: Reacher::View { .. }, .. } => None,
+        }
+    }
+
+    /// Lets the further lookups of the running call find a room in this state, or with `None` as it was before the call.
+    pub(crate) fn show_to_lookups(&self, room: &RoomName, own: Option<Tree>) {
+        let mut run = self.run();
+        let Some(ReachingRun { rooms, changed, .. }) = run.as_mut() else { return };
+        let changed = changed.get_or_insert_with(|| rooms.clone());
+        match own.or_else(|| rooms.get(key(room)).cloned()) {
+            Some(own) => changed.put(key(room), own),
+            None => changed.remove(key(room)),
         }
     }
 

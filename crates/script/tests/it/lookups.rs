@@ -27,6 +27,13 @@ const USERS: &str = "
         for (const [room, handle] of Object.entries(others)) c.also(room, 'rename', [handle])
         return c.count('profiles', { handle })
       },
+      joinAll(c, rooms) { for (const room of rooms) c.also(room, 'join', []) },
+      join(c) {
+        if (c.count('profiles', {}) >= 4) c.reject('full')
+        c.state.profile = { handle: c.room }
+      },
+      visit(c, other) { c.state.profile = { handle: c.room }; c.also(c.room, 'leave', [other]) },
+      leave(c, other) { c.state.profile = null; c.also(other, 'joinAll', [['x', 'y']]) },
       plan(c, handle) { c.schedule('later', 1e12, 'rename', [handle]) },
       add(c) { c.state.n++ },
       catching(c) { try { c.count('profiles', {}) } catch {} c.state.n++ },
@@ -63,6 +70,18 @@ fn mutations_and_methods_search_the_state_before_the_call() {
     assert_eq!(result(app.call("x", "owner", &json!(["b"]))), json!([{"room": "ben", "handle": "b", "extra": null}]));
     assert_eq!(result(app.call("carl", "rename", &json!(["c"]))), 0);
     assert_eq!(action(app.call("carl", "claim", &json!(["c"]))), r#"{"handle":"c","before":1}"#);
+}
+
+#[test]
+fn queued_mutations_cannot_exceed_a_quota_together() {
+    let mut app = users();
+    assert_eq!(rejection(app.call("anna", "joinAll", &json!([["x", "y", "z"]]))).message, "full");
+    action(app.call("anna", "joinAll", &json!([["x", "y"]])));
+}
+
+#[test]
+fn a_lookup_misses_a_row_that_the_call_has_removed_again() {
+    action(users().call("carl", "visit", &json!(["anna"])));
 }
 
 #[test]

@@ -40,7 +40,7 @@ impl<'a> BatchRunner<'_, 'a> {
         length_max: usize,
     ) -> rquickjs::Result<Parts> {
         let mut parts = Parts::default();
-        parts.add(call.method.room(), own);
+        self.add_part(&mut parts, call.method.room(), own);
         let mut position = PartPosition { nth, part: 0 };
         while parts.refusal.is_none()
             && let Some(method) = self.reaching.next_call()
@@ -57,9 +57,21 @@ impl<'a> BatchRunner<'_, 'a> {
                 }
                 decided => decided,
             };
-            parts.add(room, decided);
+            self.add_part(&mut parts, room, decided);
         }
         Ok(parts)
+    }
+
+    /// Adds the decision of a function. Later lookups of the call see a mutation's change, or a cart could exceed a quota.
+    fn add_part(&self, parts: &mut Parts, room: Option<&RoomName>, decided: (ScriptDecision, usize)) {
+        if let Some(room) = room
+            && self.reaching.queued() > 0
+            && self.script.tables.iter().any(|table| table.has_rows_of(room))
+        {
+            let is_changed = matches!(&decided.0, Decision::Action(it) if it.is_mutation() && !it.is_only_result());
+            self.reaching.show_to_lookups(room, is_changed.then(|| self.current_state(Some(room))));
+        }
+        parts.add(room, decided);
     }
 
     /// Returns the decision of a whole call, whose own function is `called`, and the length of its text.
