@@ -156,6 +156,10 @@ impl Finder {
             if self.tables.has_file() {
                 run.disk.update(run.took, bytes_read_by_thread);
             }
+            #[cfg(test)]
+            if self.tables.pin_slot.is_disk_slow.load(std::sync::atomic::Ordering::Relaxed) {
+                run.disk.has_waited = true;
+            }
         }
 
         match result {

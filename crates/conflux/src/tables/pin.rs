@@ -33,6 +33,12 @@ pub(super) struct PinSlot {
     pub(super) pinned: Mutex<Option<PinnedCopy>>,
     /// This is locked during a turn, or before the settled rows are opened. It is held until that copy is in its place.
     pub(super) opening: Mutex<()>,
+    /// Makes each run behave as if its first lookup had waited for the disk.
+    #[cfg(test)]
+    pub(super) is_disk_slow: std::sync::atomic::AtomicBool,
+    /// The number of reads off the leader's task that have succeeded.
+    #[cfg(test)]
+    pub(super) reads_ahead: std::sync::atomic::AtomicUsize,
 }
 
 impl PinSlot {

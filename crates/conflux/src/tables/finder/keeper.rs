@@ -318,6 +318,8 @@ impl Finder {
 #[cfg(test)]
 #[cfg(feature = "tables")]
 mod tests {
+    use std::sync::atomic::Ordering::Relaxed;
+
     use conflux_core::{Container, Context, InRoom, Lookup, Never, Rooms, Table};
 
     use super::*;
@@ -361,12 +363,41 @@ mod tests {
         panic!("the table stays unready");
     }
 
+    async fn open(directory: &tempfile::TempDir) -> Node<Rooms<Tickets>> {
+        let builder = Node::builder(Rooms::new(Tickets), "a").cluster_size(1).channel(MemoryChannel::new());
+        let builder = builder.disk(FileDisk::new(directory.path())).default_deadline(Duration::from_secs(60));
+        builder.open().await.unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn calls_that_wait_for_the_disk_run_once_and_in_order() {
+        const CALLS: u64 = 40;
+        let directory = tempfile::tempdir().unwrap();
+        let node = open(&directory).await;
+        let room = RoomName::new("a").unwrap();
+        draw(&node, &room).await;
+
+        let tables = node.core().node.tables.clone();
+        tables.pin_slot.is_disk_slow.store(true, Relaxed);
+        let mut drawn = 1;
+        while tables.pin_slot.reads_ahead.load(Relaxed) < 3 {
+            assert!(drawn < 100 * CALLS, "no pages are read off the leader's task");
+            let mut calls = tokio::task::JoinSet::new();
+            for _ in 0..CALLS {
+                let (node, room) = (node.clone(), room.clone());
+                calls.spawn(async move { draw(&node, &room).await });
+            }
+            calls.join_all().await;
+            drawn += CALLS;
+        }
+        assert_eq!(node.linearizable_state().await.unwrap().get(&room), Some(&Vec::from_iter(0..drawn)));
+        node.close().await;
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_lookup_after_an_idle_time_needs_no_turn() {
         let directory = tempfile::tempdir().unwrap();
-        let builder = Node::builder(Rooms::new(Tickets), "a").cluster_size(1).channel(MemoryChannel::new());
-        let builder = builder.disk(FileDisk::new(directory.path())).default_deadline(Duration::from_secs(60));
-        let node = builder.open().await.unwrap();
+        let node = open(&directory).await;
         let room = RoomName::new("a").unwrap();
         draw(&node, &room).await;
 

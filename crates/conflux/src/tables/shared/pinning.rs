@@ -53,12 +53,15 @@ impl Tables {
         if self.is_closing() {
             return;
         }
-        // The lookups meet any fault again, and report it.
-        let _ = process::off_task(move || {
+        let read = process::off_task(move || {
             let _permit = permit;
             read_ahead(&path, scans)
-        })
-        .await;
+        });
+        // The lookups meet any fault again, and report it.
+        if let Ok(Ok(())) = read.await {
+            #[cfg(test)]
+            self.pin_slot.reads_ahead.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        }
     }
 
     /// Like [`read`](Self::read), but only if the turn is free now.
