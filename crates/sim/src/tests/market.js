@@ -81,7 +81,7 @@ export const mutations = {
   },
 
   fill({ also }, price) {
-    for (const room of PEOPLE) also(room, 'stock', [price])
+    for (const [position, room] of PEOPLE.entries()) also(room, 'stock', [price, position])
   },
 
   list,
@@ -118,7 +118,8 @@ export const internalMutations = {
     setHandle(call, handle === handle?.toLowerCase() ? handle : null)
   },
 
-  stock({ state }, price) {
+  stock({ state, count }, price, earlier) {
+    if (count('items', { price }) < earlier) state.error = 'a lookup has missed an earlier mutation of its call'
     state.items.x = { price }
   },
 
