@@ -131,7 +131,7 @@ pub use base::platform;
 pub use base::settings;
 #[doc(hidden)]
 pub use base::{activity, duration, function_runs, memory, private_files, shell, test_clock};
-pub use base::{address, options, process, secret, text_file};
+pub use base::{address, failures, options, process, secret, text_file};
 pub use node::health::{metrics, status};
 
 pub use conflux_core::*;

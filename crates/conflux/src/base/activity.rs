@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conflux_core::BatchId;
+use conflux_core::{BatchId, NodeName};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::base::agreed_clock::AgreedClock;
+use crate::base::failures::Failures;
 use crate::base::function_runs::FunctionRuns;
 use crate::base::notice::Notice;
 
@@ -87,11 +88,14 @@ pub struct Activity {
     pub runs: FunctionRuns,
     /// The status warning while the server functions are down.
     pub(crate) notice: Notice,
+    /// The reports of the functions that have failed on this node.
+    pub failures: Failures,
 }
 
 impl Activity {
-    pub(crate) fn new(clock: AgreedClock) -> Activity {
-        Activity { clock, recent: Mutex::default(), runs: FunctionRuns::default(), notice: Notice::default() }
+    pub(crate) fn new(node: NodeName, clock: AgreedClock, seed: u64) -> Activity {
+        let failures = Failures::new(node, clock.clone(), seed);
+        Activity { clock, failures, recent: Mutex::default(), runs: FunctionRuns::default(), notice: Notice::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, RecentActivity> {
@@ -165,8 +169,9 @@ impl Activity {
         Some(notes[at].1.clone())
     }
 
-    /// Forgets the events from before a purge, and all notes.
+    /// Forgets the events and the reports from before a purge, and all notes.
     pub(crate) fn forget_before(&self, before_ms: u64) {
+        self.failures.forget_before(before_ms);
         let mut recent = self.lock();
         let now_ms = self.clock.now_ms();
         for events in &mut recent.events {
@@ -183,7 +188,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_lasting_failures_of_sign_in_are_a_problem() {
-        let activity = Activity::new(AgreedClock::new(crate::base::clock::WallClock::system()));
+        let activity = Activity::new("a".into(), AgreedClock::new(crate::base::clock::WallClock::system()), 0);
         let down = Some("down");
         // Each step is the seconds since the last one, a result, and the problem afterwards.
         let steps =

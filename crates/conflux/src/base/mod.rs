@@ -7,6 +7,7 @@ pub(crate) mod clock;
 #[cfg(feature = "tls")]
 pub(crate) mod crypto;
 pub mod duration;
+pub mod failures;
 pub(crate) mod fair;
 pub mod function_runs;
 pub(crate) mod histogram;

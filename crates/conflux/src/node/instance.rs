@@ -128,7 +128,7 @@ impl<C: Container> Instance<C> {
             signals: Arc::new(Board::new(start, Box::new(has_signal))),
             tables: Arc::new(Tables::new(local.clone(), cluster.clone(), keeper.journal().tables_file())),
             room_lookups: process::ThreadLimit::new(ROOM_LOOKUPS_MAX),
-            activity: Activity::new(clock.clone()),
+            activity: Activity::new(me.name.clone(), clock.clone(), start ^ session),
             clock,
             stalls: Stalls::default(),
             unsent,
