@@ -110,7 +110,16 @@ impl<C: Container> Instance<C> {
         if let Some(stop) = engine.as_ref().err().filter(|stop| stop.is_at_entry()) {
             let store = local.store().clone();
             let now = options.wall_clock.now_ms();
-            leave_incident_of_start(stop, me, identity.cluster, incident_contents, incident_journal, store, now).await;
+            leave_incident_of_start(
+                stop,
+                me.clone(),
+                identity.cluster,
+                incident_contents,
+                incident_journal,
+                store,
+                now,
+            )
+            .await;
         }
         let engine = engine?;
         #[cfg(feature = "bugs")]
