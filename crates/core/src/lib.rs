@@ -75,7 +75,7 @@ pub use base::panics;
 pub use base::plain_json;
 pub use base::text;
 #[doc(hidden)]
-pub use base::{mutation, parts, reach};
+pub use base::{failure_notes, mutation, parts, reach};
 pub use leader::fork;
 #[doc(hidden)]
 pub use log::audit;

@@ -692,9 +692,10 @@ impl Container for ScriptContainer {
                 self.engine.decide(state, batch, start, &calls, CallTimeLimits::of(&self.options)).decisions
             }
         });
-        for decision in &decisions {
+        for (nth, (decision, call)) in decisions.iter().zip(&calls).enumerate() {
             if let Decision::Failed(failure) = decision {
-                failure_log::report(failure, self.engine.code);
+                let function = self.engine.script.name_of_call(state.tree(), &call.method);
+                failure_log::report_call(nth, failure.clone(), function, None, self.engine.code);
             }
         }
         Decided { decisions, damaged: false }

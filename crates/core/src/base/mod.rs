@@ -9,6 +9,7 @@ pub mod context;
 pub mod digest;
 pub mod digits;
 pub(crate) mod failure;
+pub mod failure_notes;
 pub mod ids;
 pub(crate) mod json_size;
 pub mod laps;

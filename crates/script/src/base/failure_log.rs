@@ -1,49 +1,92 @@
-//! Logs the failures of a script with their callers, for development.
+//! Keeps the stacks of a script's failures, and passes them to the node and to the tools for development.
 //!
-//! A [`Failure`] has only one location, because the cluster stores and compares it. The stack stays on the thread that has run the script.
+//! A [`Failure`] has only one location, because the cluster stores and compares it. The stack stays on the thread that has run
+//! the script, until it becomes a [note](conflux_core::failure_notes).
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
-use conflux_core::{Digest, Failure};
+use conflux_core::failure_notes::{self, FailureNote};
+use conflux_core::{Digest, Failure, RoomName};
 
 use crate::base::source_location;
 
-/// The failures of a batch are logged after it has run, so several stacks are kept.
-const STACKS_MAX: usize = 16;
 const STACK_BYTES_MAX: usize = 8 << 10;
 
+/// The stack of an error, and the location that its [`Failure`] has.
+struct Stack {
+    place: String,
+    text: String,
+}
+
+/// The facts about the batch or the view that runs on this thread.
+struct Running {
+    /// The stack of the last error, until it is assigned to a call.
+    last: Option<Stack>,
+    /// The stacks of the failed calls, by their positions. Failures are reported after their batch has run.
+    by_call: BTreeMap<usize, Stack>,
+    /// The room that the last step of a job has visited.
+    visited: Option<RoomName>,
+}
+
 thread_local! {
-    /// The stacks of the first errors since [`begin`], each with its location.
-    static STACKS: RefCell<Vec<(String, String)>> = const { RefCell::new(Vec::new()) };
+    static RUNNING: RefCell<Running> =
+        const { RefCell::new(Running { last: None, by_call: BTreeMap::new(), visited: None }) };
 }
 
 /// Forgets earlier errors, before a batch or a view runs on this thread.
 pub(crate) fn begin() {
-    STACKS.with_borrow_mut(Vec::clear);
-}
-
-/// Returns the location of an error, and keeps its stack for [`report`].
-pub(crate) fn place_of(stack: &str) -> Option<String> {
-    let place = source_location::of_stack(stack)?;
-    STACKS.with_borrow_mut(|stacks| {
-        if stacks.len() < STACKS_MAX {
-            stacks.push((place.clone(), stack[..stack.floor_char_boundary(STACK_BYTES_MAX)].into()));
+    RUNNING.with_borrow_mut(|running| {
+        running.last = None;
+        if !running.by_call.is_empty() {
+            running.by_call.clear();
         }
     });
+}
+
+/// Returns the location of an error, and keeps its stack.
+pub(crate) fn place_of(stack: &str) -> Option<String> {
+    let place = source_location::of_stack(stack)?;
+    let text = stack[..stack.floor_char_boundary(STACK_BYTES_MAX)].into();
+    RUNNING.with_borrow_mut(|running| running.last = Some(Stack { place: place.clone(), text }));
     Some(place)
 }
 
-/// Logs the failure of a call or a view that this thread has just run, in the order of their runs. `code` identifies the script.
-/// The field `frames` has one frame on each line.
-pub(crate) fn report(failure: &Failure, code: Digest) {
-    if conflux_core::on_copy::is_active() {
-        return;
-    }
-    let at = failure.at.as_deref().unwrap_or_default();
-    let stack = STACKS.with_borrow_mut(|stacks| {
-        let position = stacks.iter().position(|(place, _)| place == at);
-        position.map(|position| stacks.remove(position).1).unwrap_or_default()
+/// Assigns the stack of the last error to the `nth` call of the batch, which has just failed.
+pub(crate) fn assign_stack(nth: usize) {
+    RUNNING.with_borrow_mut(|running| {
+        if let Some(stack) = running.last.take() {
+            running.by_call.insert(nth, stack);
+        }
     });
-    let frames = Vec::from_iter(source_location::frames(&stack)).join("\n");
-    tracing::debug!(target: "conflux_script::failure", at, frames, script_code = %code, "{}", failure.message);
+}
+
+/// Replaces the room that the running step of a job visits, and returns the earlier one.
+pub(crate) fn replace_visited(room: Option<RoomName>) -> Option<RoomName> {
+    RUNNING.with_borrow_mut(|running| std::mem::replace(&mut running.visited, room))
+}
+
+/// Reports the failure of the view that this thread has just run. `code` identifies the script.
+pub(crate) fn report(failure: &Failure, code: Digest) {
+    assign_stack(0);
+    publish(FailureNote { nth: 0, failure: failure.clone(), function: None, room: None, stack: None }, code);
+}
+
+/// Reports the failure of the `nth` call of the batch, which has run `function`. `room` is set for the step of a job.
+pub(crate) fn report_call(nth: usize, failure: Failure, function: String, room: Option<RoomName>, code: Digest) {
+    publish(FailureNote { nth, failure, function: Some(function), room, stack: None }, code);
+}
+
+/// Adds the stack to a note, and passes the note on. The field `frames` of the event has one frame on each line.
+fn publish(mut note: FailureNote, code: Digest) {
+    let at = note.failure.at.as_deref().unwrap_or_default();
+    let stack = RUNNING.with_borrow_mut(|running| running.by_call.remove(&note.nth));
+    // A stack with another location is that of an error which has not ended the call.
+    let stack = stack.filter(|stack| stack.place == at);
+    note.stack = stack.map(|stack| Vec::from_iter(source_location::frames(&stack.text)).join("\n"));
+    if !conflux_core::on_copy::is_active() {
+        let frames = note.stack.as_deref().unwrap_or_default();
+        tracing::debug!(target: "conflux_script::failure", at, frames, script_code = %code, "{}", note.failure.message);
+    }
+    failure_notes::add(note);
 }

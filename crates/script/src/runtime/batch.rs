@@ -22,6 +22,7 @@ use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
 use self::change::RoomChange;
 use crate::base::call::{Action, Method};
+use crate::base::failure_log;
 use crate::base::rules::{Growth, text_bytes_max};
 use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
@@ -163,6 +164,9 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
                     }
                     Err(refusal) => (decision, written) = refusal.into_decision(),
                 }
+            }
+            if matches!(decision, Decision::Failed(_)) {
+                failure_log::assign_stack(nth);
             }
             // The caller runs the replacement, because it must also do so after a limit has stopped a call.
             let is_replaced = schedule::replacement(&call.method, &decision).is_some();

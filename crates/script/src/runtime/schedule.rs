@@ -95,7 +95,7 @@ impl Script {
     }
 
     /// Returns the name of the method or mutation that a call runs in `state`, which has all rooms.
-    pub(super) fn name_of_call(&self, state: &Tree, call: &Method) -> String {
+    pub(crate) fn name_of_call(&self, state: &Tree, call: &Method) -> String {
         if let Some((repeated, _)) = repeated_call(call) {
             return repeated.name().into();
         }

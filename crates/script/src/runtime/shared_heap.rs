@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 use conflux_core::container::ACTION_BYTES_MAX;
+use conflux_core::mutation::STEP;
 use conflux_core::runtime::Reader;
 use conflux_core::{
     BatchContext, Call, Caller, Decision, Digest, Failure, Index, Payload, Random, Reduction, RoomName, laps, long,
@@ -173,6 +174,7 @@ impl SharedHeap {
             is_swept = false;
             late |= matches!(cut, Cut::Limit(ResourceLimit::Time, _));
             was_cut = true;
+            failure_log::assign_stack(start.first + done);
             let method = &calls[done].method;
             let options = &self.options;
             decisions.push(Decision::Failed(self.script.kind(method.room()).failure_of(
@@ -207,6 +209,9 @@ impl SharedHeap {
         let Some((last, earlier)) = decisions.split_last_mut() else { return at.base };
         let call = &calls[earlier.len()];
         let Some(method) = schedule::replacement(&call.method, last) else { return at.base };
+        // The replacement changes the schedule, from which the name of the mutation is read.
+        let function = matches!(last, Decision::Failed(_)).then(|| self.script.name_of_call(state, &call.method));
+        let visited = if call.method.name() == STEP { failure_log::replace_visited(None) } else { None };
         self.replace_broken(heap);
         let calls = [Call { method, origin: call.origin.clone() }];
         let at = BatchPosition { first: at.first + earlier.len(), ..at };
@@ -216,8 +221,11 @@ impl SharedHeap {
         match outcomes.decisions.pop() {
             Some(action @ Decision::Action(_)) => {
                 // The failure of a timer appears in no decision.
-                if let Decision::Failed(failure) = std::mem::replace(last, action) {
-                    failure_log::report(&failure, self.code);
+                if let Decision::Failed(failure) = std::mem::replace(last, action)
+                    && let Some(function) = function
+                    && self.purpose != HeapPurpose::Comparison
+                {
+                    failure_log::report_call(at.first, failure, function, visited, self.code);
                 }
             }
             _ => return at.base,

@@ -12,6 +12,7 @@ use super::change::Mutated;
 use super::mutations::decided;
 use super::{BatchRunner, ScriptDecision, placed_decision};
 use crate::base::call::{Action, Method};
+use crate::base::failure_log;
 use crate::runtime::exports::{function, thrown};
 use crate::runtime::host::PartPosition;
 use crate::runtime::jobs::{JobCall, NextStep, StepRefusal, StoredJob, Visit, Visited, with_job};
@@ -35,6 +36,7 @@ impl<'a> BatchRunner<'_, 'a> {
         if called.name() == EACH {
             return self.start_job(called, &own, position, length_max);
         }
+        failure_log::replace_visited(None);
         let Some(JobCall { id, refusal, .. }) = JobCall::of(called) else { return Ok(NOTHING) };
         let Some((job, schedule)) = self.script.job(&own, &id).zip(own.schedule()) else { return Ok(NOTHING) };
         let now_ms = self.lent.time_ms;
@@ -109,6 +111,7 @@ impl<'a> BatchRunner<'_, 'a> {
             self.reaching.add_room(&self.ctx, &visit.room)?;
             return Ok(false);
         }
+        failure_log::replace_visited(Some(visit.room.clone()));
         let arguments = job.args.to_json();
         self.reaching.also(&self.ctx, &visit.room, job.mutation, &String::from_utf8_lossy(&arguments))?;
         Ok(true)
