@@ -20,7 +20,7 @@ const STACKS: [(&str, &str); 7] = [
     (
         "crates/conflux/src/node",
         "mod.rs instance.rs tasks.rs dispatch.rs shutdown.rs export.rs report.rs job_requests.rs core.rs cold_store.rs tables.rs duplicates.rs purge.rs keep signals.rs propose repair.rs clocks.rs scheduler effects presence discovery upgrade divergence \
-         restore_point.rs membership leader_requests.rs open_views.rs files.rs mailbox read health handle.rs effect_call.rs counted_attempts.rs \
+         restore_point.rs membership leader_requests.rs open_views.rs inspection.rs files.rs mailbox read health handle.rs effect_call.rs counted_attempts.rs \
          effect_error.rs program.rs",
     ),
     ("crates/commands/src", "lib.rs app.rs commands incident local_cluster container input args process ui"),

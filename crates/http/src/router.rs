@@ -24,6 +24,7 @@ use crate::handlers::admin;
 use crate::handlers::editions;
 use crate::handlers::events::follow;
 use crate::handlers::events::subscribe;
+use crate::handlers::failures;
 use crate::handlers::history;
 use crate::handlers::jobs;
 use crate::handlers::metrics;
@@ -113,6 +114,7 @@ fn routes() -> Vec<Route> {
         ("/inspect/view", Need::READ, post(history::view)),
         ("/inspect/agendas", Need::READ, post(history::agendas)),
         ("/inspect/dry-run", Need::PERFORM, post(history::dry_run)),
+        ("/inspect/failures", Need::READ, get(failures::list)),
         ("/inspect/activity", Need::ADMIN, get(vitals::activity)),
         ("/members", Need::STATUS, get(admin::members)),
         ("/members", Need::ADMIN, post(admin::change)),

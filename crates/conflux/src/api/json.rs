@@ -28,6 +28,7 @@ use crate::archive::restore_point::RestorePoint;
 use crate::archive::room_export::RoomExport;
 use crate::base::activity::Activity;
 use crate::base::clock::WallClock;
+use crate::base::failures::{FailureList, FailureQuery};
 use crate::calls::cluster_time::ClusterTime;
 use crate::node::clocks::TimeReset;
 use crate::node::export::{CompactError, Compacted, TakeError};
@@ -433,6 +434,9 @@ pub trait JsonUsers: Send + Sync {
 
     /// Returns the node's recent events for the devtools.
     fn activity(&self) -> &Activity;
+
+    /// Returns the matching reports of all members.
+    fn failures(&self, query: FailureQuery) -> BoxFuture<'static, FailureList>;
 
     /// Sets the time limits of the kinds of effects that have none in the node's options.
     fn declare_effect_timeouts(&self, timeouts: BTreeMap<String, Duration>);

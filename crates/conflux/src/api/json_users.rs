@@ -20,11 +20,13 @@ use crate::api::json_node::{to_json_outcome, to_outcome_without_action};
 use crate::api::json_views::StateViews;
 use crate::api::node::Node;
 use crate::base::activity::Activity;
+use crate::base::failures::{FailureList, FailureQuery};
 use crate::calls::call_queue::Sender;
 use crate::calls::held::Group;
 use crate::calls::outcome::{CallAnswer, NotRun, PerformError};
 use crate::node::files::FileSource;
 use crate::node::handle::Handle;
+use crate::node::inspection;
 use crate::node::open_views::ViewHolder;
 use crate::replica::rooms::{invalid_method, method_in};
 use crate::signals::Board;
@@ -205,6 +207,11 @@ impl<C: Container> JsonUsers for Node<C> {
 
     fn activity(&self) -> &Activity {
         &self.core().node.activity
+    }
+
+    fn failures(&self, query: FailureQuery) -> BoxFuture<'static, FailureList> {
+        let node = self.core().node.clone();
+        async move { inspection::failures(&node, query).await }.boxed()
     }
 
     fn declare_effect_timeouts(&self, timeouts: BTreeMap<String, Duration>) {

@@ -10,6 +10,7 @@ use crate::channel::Inbox;
 use crate::message::{Calls, Compared, DecidedCalls, Expect, HeldNotice, Message, NamedCalls, Predicted, StateWanted};
 use crate::node::cold_store;
 use crate::node::core::Core;
+use crate::node::inspection;
 use crate::node::keep::NoBackup;
 use crate::node::presence::report::PresenceReport;
 use crate::raft::Engine;
@@ -161,6 +162,7 @@ impl Core {
             kind::JOBS => self.answer_jobs(arrival),
             kind::FILES => self.files.answer(arrival),
             kind::OPEN_VIEWS => self.open_views.answer(arrival),
+            kind::INSPECT => inspection::answer(&self.node, arrival),
             kind::SIGNALS => {
                 if let Ok(message) = SignalMessage::decode(&arrival.body) {
                     self.node.signals.receive(&arrival.from, message);

@@ -218,6 +218,16 @@ impl Handle {
         *member == *self.me() || silent.is_some_and(|silent| silent < self.options.timing.silence())
     }
 
+    /// Returns the names of the other voters and learners.
+    pub(crate) fn other_members(&self) -> Vec<NodeName> {
+        let membership = self.engine.view();
+        let members = membership.voters.union(&membership.learners);
+        let mut names = Vec::from_iter(members.map(|it| it.name.clone()).filter(|name| *name != self.me().name));
+        // A node that is being replaced is a member twice.
+        names.dedup();
+        names
+    }
+
     pub(crate) fn has_other_voters(&self) -> bool {
         self.engine.view().voters.iter().any(|voter| voter != self.me())
     }

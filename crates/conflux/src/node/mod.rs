@@ -18,6 +18,7 @@ pub(crate) mod export;
 pub(crate) mod files;
 pub(crate) mod handle;
 pub(crate) mod health;
+pub(crate) mod inspection;
 pub(crate) mod instance;
 mod job_requests;
 pub(crate) mod keep;

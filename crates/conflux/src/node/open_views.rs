@@ -87,10 +87,7 @@ impl OpenViewRegistry {
 
     /// Takes a sample from all members. It waits for one election timeout at most.
     pub(crate) async fn gather(&self) -> OpenViewSample {
-        let node = &self.node;
-        let membership = node.engine.view();
-        let members = membership.voters.union(&membership.learners);
-        let others = Vec::from_iter(members.map(|it| it.name.clone()).filter(|name| *name != node.me().name));
+        let others = self.node.other_members();
         let answers = join_all(others.iter().map(|member| self.ask(member))).await;
 
         let mut sampler = self.sample_own_pages().await;

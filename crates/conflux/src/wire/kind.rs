@@ -54,6 +54,8 @@ pub(crate) const FILES: Kind = Kind(42);
 pub(crate) const SIGNALS: Kind = Kind(43);
 /// Asks a node for a sample of the views that its pages have open. Older conflux releases do not answer.
 pub(crate) const OPEN_VIEWS: Kind = Kind(44);
+/// Asks a node for what only it remembers, such as its reports of failures. Release 0.1.14 does not answer.
+pub(crate) const INSPECT: Kind = Kind(45);
 pub(crate) const COMPARED: Kind = Kind(48);
 pub(crate) const DIGEST_AT: Kind = Kind(49);
 pub(crate) const STATE_WANTED: Kind = Kind(50);
@@ -119,6 +121,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         FILES => "files",
         SIGNALS => "signals",
         OPEN_VIEWS => "open views",
+        INSPECT => "inspect",
         COMPARED => "compared",
         DIGEST_AT => "digest at",
         STATE_WANTED => "state wanted",

@@ -54,7 +54,13 @@ mod tests {
     use super::*;
 
     fn note(nth: usize) -> FailureNote {
-        FailureNote { nth, failure: Failure { message: "no".into(), at: None }, function: None, room: None, stack: None }
+        FailureNote {
+            nth,
+            failure: Failure { message: "no".into(), at: None },
+            function: None,
+            room: None,
+            stack: None,
+        }
     }
 
     #[test]

@@ -24,6 +24,7 @@ mod cluster_clock;
 mod error;
 mod events;
 mod failover;
+mod failures;
 mod first_try;
 mod history;
 mod jobs;

@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod editions;
 pub(crate) mod events;
+pub(crate) mod failures;
 pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod metrics;
