@@ -75,6 +75,8 @@ struct Published {
     overview: Overview,
     /// The routes of the nodes that are up.
     routes: BTreeMap<String, Router>,
+    /// The contract of the last edit that the nodes have got, or `null`. The scripts of `dev` do not carry theirs.
+    contract: Value,
 }
 
 impl Published {
@@ -125,7 +127,7 @@ impl Devtools {
         let nodes = (0..size).map(|nth| NodeOverview { name: name_of(nth).to_string(), up: false, wiped: false });
         let overview = Overview { file, nodes: nodes.collect(), groups: None, delay_ms: 0 };
         let (controls, requests) = mpsc::channel(1);
-        let published = Arc::new(Mutex::new(Published { overview, routes: BTreeMap::new() }));
+        let published = Arc::new(Mutex::new(Published { overview, routes: BTreeMap::new(), contract: Value::Null }));
         let shared = DevtoolsState { published, controls };
         // `--cors` does not apply here, so that `--cors '*'` does not let every site wipe the nodes.
         let options = Options { access, ..Options::default() };
@@ -157,6 +159,11 @@ impl Devtools {
         self.shared.lock().overview.groups = groups;
     }
 
+    pub(crate) fn set_contract(&self, json: Option<&str>) {
+        let contract = json.and_then(|json| conflux::plain_json::from_str(json).ok());
+        self.shared.lock().contract = contract.unwrap_or(Value::Null);
+    }
+
     pub(crate) fn set_delay(&self, ms: u64) {
         self.shared.lock().overview.delay_ms = ms;
     }
@@ -165,7 +172,10 @@ impl Devtools {
 fn router(shared: DevtoolsState, options: &Options) -> Router {
     let access = options.access.clone();
     let report = move |headers: HeaderMap| ready(marked_as_dev(access_report(&access, &headers)));
-    let controls = Router::new().route("/dev/cluster", get(cluster)).route("/dev/control", post(control));
+    let controls = Router::new()
+        .route("/dev/cluster", get(cluster))
+        .route("/dev/contract", get(contract))
+        .route("/dev/control", post(control));
     let own: Router = guard(controls, Role::Admin, options)
         .route("/inspect/access", get(report))
         .method_not_allowed_fallback(|| async {
@@ -187,6 +197,11 @@ fn marked_as_dev(mut response: Response) -> Response {
 
 async fn cluster(State(shared): State<DevtoolsState>) -> Response {
     shared.overview()
+}
+
+async fn contract(State(shared): State<DevtoolsState>) -> Response {
+    let body = json!({"contract": shared.lock().contract});
+    respond(StatusCode::OK, &body)
 }
 
 async fn control(State(shared): State<DevtoolsState>, request: Request) -> Response {

@@ -109,6 +109,13 @@ impl Cluster {
         self.http.devtools.as_mut()?.controls.take()
     }
 
+    /// Gives the devtools server the contract of the running code, for its forms.
+    pub(crate) fn publish_contract(&self, json: Option<&str>) {
+        if let Some(devtools) = &self.http.devtools {
+            devtools.set_contract(json);
+        }
+    }
+
     /// Updates the devtools server after a node was opened, taken down or wiped.
     fn publish(&self, seat: &Seat) {
         if let Some(devtools) = &self.http.devtools {

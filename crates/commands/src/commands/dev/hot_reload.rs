@@ -98,6 +98,7 @@ impl Edits {
         let running = session.cluster.running_code();
         if running == Some(edited.code) {
             self.is_behind = false;
+            session.cluster.publish_contract(edited.contract.as_deref());
             // After an edit of types alone, the earlier contract still describes the state, so the next edit is compared with that one.
             if self.contract_of(edited.code).is_none() {
                 self.contract = edited.contract.map(|contract| (edited.code, contract));
@@ -158,6 +159,7 @@ impl Edits {
         self.display.show_findings(&findings);
         notes.extend(findings);
         self.is_behind = false;
+        cluster.publish_contract(edited.contract.as_deref());
         self.contract = edited.contract.map(|contract| (edited.code, contract));
         let (latest_index, latest_state) = cluster.latest().map(|node| node.state()).unwrap_or_default();
         // Otherwise the differences would include those of calls that have run meanwhile.
