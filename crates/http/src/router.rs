@@ -113,6 +113,7 @@ fn routes() -> Vec<Route> {
         ("/inspect/watch", Need::READ, post(history::watch)),
         ("/inspect/view", Need::READ, post(history::view)),
         ("/inspect/agendas", Need::READ, post(history::agendas)),
+        ("/inspect/signatures", Need::READ, get(history::signatures)),
         ("/inspect/dry-run", Need::PERFORM, post(history::dry_run)),
         ("/inspect/failures", Need::READ, get(failures::list)),
         ("/inspect/activity", Need::ADMIN, get(vitals::activity)),

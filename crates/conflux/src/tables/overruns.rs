@@ -27,9 +27,12 @@ pub(crate) enum Payer {
 }
 
 impl Payer {
+    /// The source of a select that an operator runs as some user, who must not pause for it.
+    pub(crate) const OPERATOR_SOURCE: u64 = u64::MAX;
+
     /// `source` is the hash of the caller's address, or 0 if that is not known.
     pub(crate) fn of(caller: &Caller, source: u64) -> Payer {
-        if source != 0 && caller.id().starts_with("guest:") {
+        if source == Payer::OPERATOR_SOURCE || (source != 0 && caller.id().starts_with("guest:")) {
             Payer::Address(source)
         } else {
             Payer::User(caller.id().into())

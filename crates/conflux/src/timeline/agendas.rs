@@ -1,5 +1,8 @@
 //! Lists the timers, open effects and present users of a state.
 
+use std::sync::Arc;
+
+use conflux_core::sleep::AllRooms;
 use conflux_core::{
     Agenda, Container, Effect, InvalidEffect, Payload, RoomError, RoomName, RoomPage, Stamps, Wake, agendas,
 };
@@ -9,6 +12,7 @@ use crate::node::effects::{EffectAttempts, UNKNOWN_KIND};
 use crate::timeline::answer::{Agendas, OpenEffect, RoomAgenda, TimelineError, Timer};
 use crate::timeline::past::{Past, Point};
 use crate::timeline::query::{AgendaQuery, check_limit};
+use crate::timeline::room_search::{FoundRooms, by_name, by_timer, due_in_ms};
 use crate::timeline::states::Resolved;
 
 /// The maximum number of effects, and of users, that are listed for one room.
@@ -25,20 +29,21 @@ impl<C: Container> Past<C> {
         let is_listed = is_live && room.is_none() && now.sleeping.count() > 0;
         let (index, container, state) =
             if is_listed { (now.index, now.container.clone(), now.state.clone()) } else { (index, container, state) };
-        let page = match container.rooms() {
-            Some(_) if is_listed => now.list(&query.prefix, &query.after, limit).map_err(unreadable)?,
-            Some(access) => {
-                let names = room.map_or_else(
-                    || access.names(&state),
-                    |room| Vec::from_iter(access.contains(&state, &room).then_some(room)),
-                );
-                Some(RoomPage::of(index, names, (&query.prefix, &query.after, limit)))
+        let sleeping = if is_listed { now.sleeping.clone() } else { Arc::default() };
+        let searched = AllRooms { index, container: container.clone(), state: state.clone(), sleeping, sweep: None };
+        let found = match (container.rooms(), room) {
+            (None, _) => None,
+            (Some(access), Some(room)) => {
+                let names = Vec::from_iter(access.contains(&state, &room).then_some(room));
+                Some(FoundRooms::from(RoomPage::of(index, names, (&query.prefix, &query.after, limit))))
             }
-            None => None,
+            (Some(_), None) if query.by_timer => by_timer(&searched, query, limit, stamps).map_err(unreadable)?,
+            (Some(_), None) => by_name(&searched, query, limit).map_err(unreadable)?,
         };
-        let room_count = page.as_ref().map(|page| page.count);
-        let more = page.as_ref().is_some_and(|page| page.more);
-        let mut rooms = page.map_or(vec![None], |page| page.rooms.into_iter().map(Some).collect());
+        let room_count = found.as_ref().map(|found| found.page.count);
+        let more = found.as_ref().is_some_and(|found| found.page.more);
+        let next = found.as_ref().and_then(|found| found.next.as_ref()).map(ToString::to_string);
+        let mut rooms = found.map_or(vec![None], |found| found.page.rooms.into_iter().map(Some).collect());
         rooms.truncate(limit);
         let progress = if is_live { self.core.effects.progress(&rooms) } else { EffectAttempts::new() };
         let is_asleep = |room: &Option<RoomName>| is_live && room.as_ref().is_some_and(|room| !now.is_awake(room));
@@ -62,7 +67,7 @@ impl<C: Container> Past<C> {
         let methods = container.methods();
         let views = container.users().views().map(Into::into).collect();
         let kinds = conflux_core::addressing::kinds(&*container).to_vec();
-        Ok(Agendas { index, room_count, agendas: listed, more, methods, views, kinds, history: self.reach() })
+        Ok(Agendas { index, room_count, agendas: listed, more, next, methods, views, kinds, history: self.reach() })
     }
 }
 
@@ -74,13 +79,8 @@ fn describe<M: Payload + 'static>(
 ) -> RoomAgenda {
     let failure = agenda.failure().map(ToString::to_string);
     let timer = |wake: Wake<M>| {
-        let (due_ms, now_ms) = match wake.time_ms() {
-            Some(due_ms) => (due_ms.into(), now.time_ms.into()),
-            None => (wake.at.as_millis(), now.elapsed.as_millis()),
-        };
         let (method, args) = wake.method.to_call().unwrap_or_default();
-        let due_in_ms = i64::try_from(due_ms.cast_signed() - now_ms.cast_signed()).unwrap_or(i64::MAX);
-        Timer { method, args, due_in_ms }
+        Timer { method, args, due_in_ms: due_in_ms(&wake, now) }
     };
     let progress_of = |effect: &Effect<M>| progress.get(&(room.clone(), effect.id.clone()));
     let mut effects = agenda.effects.unwrap_or_default();

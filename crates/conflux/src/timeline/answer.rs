@@ -1,5 +1,6 @@
 //! The answers of a [`Timeline`](super::Timeline). They serialize to the bodies of the HTTP API.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conflux_core::Index;
@@ -352,10 +353,13 @@ pub struct Agendas {
     pub index: Index,
     /// The number of rooms with the requested prefix, or `None` if the container has no rooms.
     pub room_count: Option<usize>,
-    /// The agendas, sorted by room.
+    /// The agendas, sorted by room or by timer.
     pub agendas: Vec<RoomAgenda>,
-    /// Whether more rooms follow.
+    /// Whether more rooms may follow.
     pub more: bool,
+    /// The `after` that continues a list that is sorted by room. A search may end before it has found any room.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     /// The names of the methods at that index.
     pub methods: Vec<String>,
     /// The names of the views at that index.
@@ -365,6 +369,16 @@ pub struct Agendas {
     pub kinds: Vec<conflux_core::RoomKind>,
     /// How far back the history reaches.
     pub history: Reach,
+}
+
+/// The descriptions of the running code's arguments.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Signatures {
+    /// The script's contract, if it has a readable one.
+    pub contract: Option<Value>,
+    /// The names of the parameters, with `None` for a destructured one, by keys such as `mutation shop/buy`.
+    pub parameters: BTreeMap<String, Vec<Option<String>>>,
 }
 
 /// The result of a dry run of a method.

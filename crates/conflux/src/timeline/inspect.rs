@@ -4,12 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use conflux_core::difference::LISTED_MAX;
-use conflux_core::{Container, Index, on_copy};
+use conflux_core::{Container, Index, on_copy, plain_json};
 
 use crate::node::core::Core;
 use crate::replica::local::Local;
 use crate::timeline::answer::{
-    Agendas, DryRun, FailedAction, LogPage, Matches, PastState, Reach, StateDiff, TimelineError, Tree, Viewed, Watched,
+    Agendas, DryRun, FailedAction, LogPage, Matches, PastState, Reach, Signatures, StateDiff, TimelineError, Tree,
+    Viewed, Watched,
 };
 use crate::timeline::outline::{CHILD_CHARS, Document, VALUE_CHARS, differences};
 use crate::timeline::past::Past;
@@ -42,6 +43,7 @@ struct StateDocument {
 /// A [`Past`] without its container type.
 trait AnyPast: Send {
     fn reach(&self) -> Reach;
+    fn signatures(&self) -> Signatures;
     /// Returns the index of the committed state, and the value of [`Past::epoch`].
     fn version(&self) -> (Index, u64);
     fn write(&mut self, at: &Moment) -> Result<StateDocument, TimelineError>;
@@ -55,6 +57,12 @@ trait AnyPast: Send {
 impl<C: Container> AnyPast for Past<C> {
     fn reach(&self) -> Reach {
         Past::reach(self)
+    }
+
+    fn signatures(&self) -> Signatures {
+        let container = self.local.container();
+        let contract = container.users().contract().and_then(|json| plain_json::from_str(json).ok());
+        Signatures { contract, parameters: on_copy::run(|| container.parameters()) }
     }
 
     fn version(&self) -> (Index, u64) {
@@ -218,6 +226,12 @@ impl Timeline {
     /// Runs a view for any user on any retained state.
     pub fn view(&mut self, query: &ViewQuery) -> Result<Viewed, TimelineError> {
         self.past.view(query)
+    }
+
+    /// Describes the arguments of the running code's functions.
+    #[must_use]
+    pub fn signatures(&self) -> Signatures {
+        self.past.signatures()
     }
 
     /// Lists the timers, open effects and present users of a state, by room.

@@ -178,6 +178,15 @@ fn mutations_of(call: &LoggedCall) -> Vec<&Value> {
     actions.into_iter().filter(|action| action["type"].is_string() && action["patch"].is_array()).collect()
 }
 
+/// Returns the id of a call's user, or else the name of its source.
+fn shown_caller(call: &LoggedCall) -> Option<&str> {
+    match call.source? {
+        CallSource::User => call.caller.as_deref(),
+        CallSource::Operator => Some("operator"),
+        CallSource::Leader => Some("leader"),
+    }
+}
+
 /// The calls that a query has selected so far.
 pub(super) struct Selection<'a> {
     query: &'a LogQuery,
@@ -195,7 +204,7 @@ impl<'a> Selection<'a> {
     }
 
     pub(super) fn offer(&mut self, mut call: LoggedCall) {
-        let LogQuery { method, caller, room, hides_arguments, .. } = self.query;
+        let LogQuery { method, caller, caller_prefix, room, hides_arguments, .. } = self.query;
         if *hides_arguments {
             call.args = None;
             call.claims = None;
@@ -213,6 +222,13 @@ impl<'a> Selection<'a> {
         for (wanted, value) in [(method, name), (caller, &call.caller), (room, &call.room)] {
             match value {
                 _ if wanted.is_none() || wanted == value => {}
+                None if !is_recorded => is_unknown = true,
+                _ => return,
+            }
+        }
+        if let Some(prefix) = caller_prefix {
+            match shown_caller(&call) {
+                Some(shown) if shown.starts_with(prefix.as_str()) => {}
                 None if !is_recorded => is_unknown = true,
                 _ => return,
             }

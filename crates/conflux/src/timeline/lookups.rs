@@ -44,6 +44,12 @@ pub(super) fn without_lookups<T>(work: impl FnOnce() -> T) -> Option<T> {
 }
 
 impl<C: Container> Past<C> {
+    /// Returns whether `point`, which `at` names, is the committed state.
+    pub(super) fn is_present(&self, at: &Moment, point: &Point<C>) -> bool {
+        let is_edited = at.what_if.iter().any(|edit| edit.index <= point.index);
+        !is_edited && at.index.is_none_or(|index| index == self.local.published.index())
+    }
+
     /// Returns a reader for calls on `point`, which `at` names, and the state on which they must run. For the present, that is the
     /// state of the tables, which may be a later one.
     pub(super) fn tables_at(
@@ -52,8 +58,7 @@ impl<C: Container> Past<C> {
         point: Point<C>,
         room: Option<&RoomName>,
     ) -> Result<(Arc<dyn TableReader>, Point<C>), TimelineError> {
-        let is_edited = at.what_if.iter().any(|edit| edit.index <= point.index);
-        if !is_edited && at.index.is_none_or(|index| index == self.local.published.index()) {
+        if self.is_present(at, &point) {
             let pinned = CopyReader::pin(&self.core.node.tables);
             let (reader, source) = pinned.map_err(|error| TimelineError::Failed(error.to_string()))?;
             let all = (&*source as &dyn Any).downcast_ref::<AllRooms<C>>().expect("the tables follow this node");

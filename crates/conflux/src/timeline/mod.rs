@@ -10,13 +10,15 @@ mod outline;
 mod past;
 mod query;
 pub(crate) mod rehearsal;
+mod room_search;
+mod selects;
 pub(crate) mod sleepers;
 mod states;
 
 pub use self::answer::{
     Agendas, CallOutcome, CallResult, CallSource, DryRun, FailedAction, LogPage, LoggedCall, Match, Matches,
-    OpenEffect, Outline, PastState, PathChange, Reach, RoomAgenda, StateDiff, TimelineError, Timer, Tree, Viewed,
-    Watched, WatchedChange,
+    OpenEffect, Outline, PastState, PathChange, Reach, RoomAgenda, Signatures, StateDiff, TimelineError, Timer, Tree,
+    Viewed, Watched, WatchedChange,
 };
 pub use self::inspect::Timeline;
 pub use self::query::{

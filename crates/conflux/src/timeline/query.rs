@@ -16,6 +16,8 @@ pub struct LogQuery {
     pub method: Option<String>,
     /// Only calls by this user. Needs the audit option.
     pub caller: Option<String>,
+    /// Only calls by users whose ids begin with this text. A call without a user counts as one by `operator` or `leader`.
+    pub caller_prefix: Option<String>,
     /// Only calls in this room. A call without an action has a room only with the audit option.
     pub room: Option<String>,
     /// Only calls that were rejected or failed.
@@ -147,8 +149,12 @@ pub struct AgendaQuery {
     pub at: Moment,
     /// Only rooms whose names start with this text.
     pub prefix: String,
+    /// Only rooms whose names contain this text, ignoring case.
+    pub search: String,
     /// Only rooms whose names sort after this one.
     pub after: String,
+    /// Whether to list only rooms with a timer, in the order in which those are due.
+    pub by_timer: bool,
     /// The maximum number of rooms: 100 by default, and at most 1,000.
     pub limit: Option<usize>,
 }

@@ -7,7 +7,7 @@ use conflux_core::level::at_level;
 use conflux_core::lookups::with_reader;
 use conflux_core::reach;
 use conflux_core::room_access::changed_rooms;
-use conflux_core::runtime::{LiveRun, Liveness, Reader, Submission};
+use conflux_core::runtime::{LiveRun, Liveness, Reader, Submission, ViewValue};
 use conflux_core::{
     BatchContext, BatchId, Call, CallNumber, Caller, Committed, Container, Decision, FORMAT_LEVEL, Index, Origin,
     Payload, Requester, RoomName, SessionId, SharedAction, ViewError, panics,
@@ -16,6 +16,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::replica::rooms::{self, is_transition, method_in, room_too_large, state_text, too_many_rooms};
+use crate::tables::SelectRequest;
 use crate::timeline::answer::{
     CallOutcome, CallResult, DryRun, FailedAction, TimelineError, Viewed, Watched, WatchedChange,
 };
@@ -266,18 +267,32 @@ impl<C: Container> Past<C> {
     pub(super) fn view(&mut self, query: &ViewQuery) -> Result<Viewed, TimelineError> {
         let caller = check_caller(&query.caller, &query.claims)?;
         let Resolved { mut point, room, .. } = self.resolve(&query.at)?;
-        rooms::check_room(&*point.container, room.as_ref()).map_err(invalid)?;
-        let index = point.index;
         let users = point.container.users();
-        let reader = (Reader::View, &*query.view);
+        let is_select = users.has_select(room.as_ref(), &query.view);
+        let needs_stand_in = is_select && room.is_none() && point.container.rooms().is_some();
+        let stand_in = if needs_stand_in { users.stand_in(&query.view) } else { None };
+        if stand_in.is_none() {
+            rooms::check_room(&*point.container, room.as_ref()).map_err(invalid)?;
+        }
+        let room = room.or(stand_in);
+        let reader = (if is_select { Reader::Select } else { Reader::View }, &*query.view);
         let value = self.reaching(&mut point, |point| {
             let LiveRun { value, rooms, .. } =
                 users.run_live(room.as_ref(), reader, &point.state, &caller, &query.args, Liveness::Once);
-            (value, rooms)
+            (value.map(ViewValue::into_json), rooms)
         })?;
-        let (outcome, value, reason) = match value.and_then(|it| {
-            conflux_core::plain_json::from_str(&it.json()).map_err(|it| ViewError::failed(it.to_string()))
-        }) {
+        let (index, json) = match value {
+            // The function of a select returns the parameters of its SQL.
+            Ok(params) if is_select => {
+                let request =
+                    SelectRequest { room: room.as_ref(), name: &query.view, caller: &caller, params: &params };
+                self.rows(query, &point, request)?
+            }
+            json => (point.index, json),
+        };
+        let (outcome, value, reason) = match json
+            .and_then(|it| conflux_core::plain_json::from_str(&it).map_err(|it| ViewError::failed(it.to_string())))
+        {
             Ok(value) => ("value", value, None),
             Err(ViewError::Rejected(rejection)) => ("rejected", Value::Null, Some(rejection.to_string())),
             Err(error) => ("failed", Value::Null, Some(error.to_string())),

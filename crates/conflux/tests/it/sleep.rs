@@ -533,6 +533,37 @@ async fn the_timeline_shows_a_room_at_every_index() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sleeping_and_awake_rooms_are_found_by_timer_and_name() {
+    let place = Place::new();
+    let nodes = place.filled(3).await;
+    let node = &nodes[0];
+    let set_alarm = async |name: &str, days: u64| {
+        perform(node, name, Method::Alarm(Duration::from_secs(days * 86_400), "up".into())).await.unwrap();
+    };
+    for (name, days) in [("shop-Anna", 4), ("shop-bo", 1), ("team-joanna", 3)] {
+        set_alarm(name, days).await;
+        put_to_sleep(node, name).await;
+    }
+    node.compact().await.unwrap();
+    set_alarm("team-cy", 2).await;
+
+    let mut timeline = node.timeline();
+    let mut list = |query: Value| {
+        let found = timeline.agendas(&serde_json::from_value(query).unwrap()).unwrap();
+        json!([Vec::from_iter(found.agendas.into_iter().map(|agenda| agenda.room)), found.more, found.next])
+    };
+    assert_eq!(
+        list(json!({"by_timer": true})),
+        json!([["shop-bo", "team-cy", "team-joanna", "shop-Anna"], false, null])
+    );
+    assert_eq!(list(json!({"by_timer": true, "limit": 2})), json!([["shop-bo", "team-cy"], true, null]));
+    assert_eq!(list(json!({"by_timer": true, "search": "anna"})), json!([["team-joanna", "shop-Anna"], false, null]));
+    assert_eq!(list(json!({"search": "ANNA", "limit": 1})), json!([["shop-Anna"], true, "shop-Anna"]));
+    assert_eq!(list(json!({"search": "ANNA", "after": "shop-Anna"})), json!([["team-joanna"], false, null]));
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_upgrade_is_tried_on_all_sleeping_rooms_and_converts_each_once() {
     const ROOMS: u64 = 600;
     let program = |version| Program { version, ..Program::new(0, |sum: &mut u64, add: &u64| *sum += add) };

@@ -41,6 +41,7 @@ impl Client {
         let parameters = [
             ("method", query.method.clone()),
             ("caller", query.caller.clone()),
+            ("caller_prefix", query.caller_prefix.clone()),
             ("room", self.room_or_own(query.room.as_deref())),
             ("rejected", query.rejected.then(|| "true".to_owned())),
             ("search", query.search.clone()),

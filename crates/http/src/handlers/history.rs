@@ -38,11 +38,18 @@ pub(crate) async fn reach(State(app): State<Arc<AppState>>, uri: Uri) -> History
     app.timelines.with_fresh(|timeline| to_json(timeline.reach())).await
 }
 
+/// `GET /inspect/signatures`: describes the arguments of the running code's functions.
+pub(crate) async fn signatures(State(app): State<Arc<AppState>>, uri: Uri) -> HistoryResponse {
+    let [] = parameters(&uri, [])?;
+    app.timelines.with_shared(&app.states, |timeline| to_json(timeline.signatures())).await
+}
+
 /// `GET /inspect/log`: returns decided calls.
 pub(crate) async fn log(State(app): State<Arc<AppState>>, uri: Uri, headers: HeaderMap) -> HistoryResponse {
     let names = [
         "method",
         "caller",
+        "caller_prefix",
         "room",
         "rejected",
         "search",
@@ -53,12 +60,13 @@ pub(crate) async fn log(State(app): State<Arc<AppState>>, uri: Uri, headers: Hea
         "limit",
         "linearizable",
     ];
-    let [method, caller, room, rejected, search, after, before, index, oldest, limit, linearizable] =
+    let [method, caller, caller_prefix, room, rejected, search, after, before, index, oldest, limit, linearizable] =
         parameters(&uri, names)?;
     Scope::new(&app.node, room.as_deref())?;
     let mut query = LogQuery::default();
     query.method = method;
     query.caller = caller;
+    query.caller_prefix = caller_prefix;
     query.room = room;
     query.search = search;
     query.after = after;
@@ -159,7 +167,8 @@ pub(crate) async fn view(State(app): State<Arc<AppState>>, request: Request) -> 
 
 /// `POST /inspect/agendas`.
 pub(crate) async fn agendas(State(app): State<Arc<AppState>>, request: Request) -> HistoryResponse {
-    let form = format!("at (a state), prefix (a string), after (a string), limit; {MOMENT}");
+    let form =
+        format!("at (a state), prefix (a string), search (a string), after (a string), by_timer, limit; {MOMENT}");
     inspect(&app, request, &form, |it: &AgendaQuery| vec![&it.at], Timeline::agendas).await
 }
 

@@ -254,6 +254,7 @@ async fn responses_match_the_documented_set_exactly() {
     let (node, real) = with_note(open_options()).await;
     for (path, queries) in [
         ("/inspect/history", &["", "x=1"][..]),
+        ("/inspect/signatures", &["", "x=1"]),
         ("/inspect/log", &["", "x=1", "room=r1", "after=nonsense"]),
         ("/state", &["index=1", "index=9"]),
         ("/inspect/diff", &["from=0&to=1", "from=0&to=9", "from=0", "room=r1"]),

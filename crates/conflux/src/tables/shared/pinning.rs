@@ -72,7 +72,7 @@ impl Tables {
 
     /// Like [`read_current`](Self::read_current), for a thread that need not belong to a runtime. Blocks.
     #[expect(clippy::disallowed_methods, reason = "only the questions to a timeline use it, which block")]
-    pub(in crate::tables) fn read_current_blocking(self: &Arc<Self>) -> Result<Reading, SqlError> {
+    pub(crate) fn read_current_blocking(self: &Arc<Self>) -> Result<Reading, SqlError> {
         let (index, resets) = self.origin.version();
         let is_current = |reading: &Reading| reading.state().1.0 >= index && reading.state().1.1 >= resets;
         // The future keeps its place in the queue between two polls.
