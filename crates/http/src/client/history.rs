@@ -104,7 +104,7 @@ impl Client {
         self.in_turn_until(need, ask, self.read_time, read_good, may_be_asked_again)
     }
 
-    fn room_or_own(&self, room: Option<&str>) -> Option<String> {
+    pub(super) fn room_or_own(&self, room: Option<&str>) -> Option<String> {
         room.or(self.room.as_deref()).map(str::to_owned)
     }
 }
