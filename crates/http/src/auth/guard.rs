@@ -263,7 +263,11 @@ fn check_role(access: &Access, headers: &HeaderMap, needed: Role) -> Result<(), 
         return Err(Refused::new(StatusCode::UNAUTHORIZED, "unauthorized", with_advice(access, problem)));
     };
     if role < needed {
-        let message = format!("the token has the role {role}, but this request needs {needed}");
+        let message = if role_limit(headers) < needed {
+            format!("the header Conflux-Role limits this session to the role {role}, but this request needs {needed}")
+        } else {
+            format!("the token has the role {role}, but this request needs {needed}")
+        };
         return Err(Refused::new(StatusCode::FORBIDDEN, "forbidden", message));
     }
     Ok(())
@@ -311,15 +315,29 @@ pub(crate) fn may_read(options: &Options, headers: &HeaderMap) -> bool {
 }
 
 /// Returns the role of a request: `None` for a missing or unknown token, and `Admin` if no tokens are configured.
+/// The request may have [lowered](role_limit) it.
 pub(crate) fn role_of(access: &Access, headers: &HeaderMap) -> Option<Role> {
-    access.role_of(bearer(headers).ok())
+    Some(access.role_of(bearer(headers).ok())?.min(role_limit(headers)))
+}
+
+/// The header with which a client, or a proxy in front of it, gives up rights of its token.
+const ROLE: HeaderName = HeaderName::from_static("conflux-role");
+
+/// The header in which a proxy names the site that it leads to, so that the devtools can show it.
+const SITE: HeaderName = HeaderName::from_static("conflux-site");
+
+/// Returns the highest role that a request's headers allow. A misspelled role must not leave all rights, so it counts as `read`.
+pub(crate) fn role_limit(headers: &HeaderMap) -> Role {
+    let named = |value: &HeaderValue| value.to_str().ok().and_then(Role::named).unwrap_or(Role::Read);
+    headers.get_all(ROLE).iter().map(named).min().unwrap_or(Role::Admin)
 }
 
 /// Builds the response of `GET /inspect/access`. It needs no node, so it is also available during startup.
 pub fn access_report(access: &Access, headers: &HeaderMap) -> Response<Body> {
     let tokens = access.has_tokens();
     let role = role_of(access, headers).map(|role| role.to_string());
-    response::value(StatusCode::OK, &json!({"tokens": tokens, "role": role}))
+    let site = headers.get(SITE).and_then(|site| site.to_str().ok());
+    response::value(StatusCode::OK, &json!({"tokens": tokens, "role": role, "site": site}))
 }
 
 /// Returns the token of a request, or why it has none.

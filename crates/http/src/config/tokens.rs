@@ -30,6 +30,11 @@ pub enum Role {
 impl Role {
     const ALL: [Role; 3] = [Role::Read, Role::Perform, Role::Admin];
 
+    /// Returns the role that has this name.
+    pub(crate) fn named(name: &str) -> Option<Role> {
+        Role::ALL.into_iter().find(|role| role.name() == name)
+    }
+
     fn name(self) -> &'static str {
         match self {
             Role::Read => "read",
@@ -152,7 +157,7 @@ impl Tokens {
     fn add(&mut self, line: &str) -> Result<(), TokenLineError> {
         let mut words = line.split_whitespace();
         // An invalid role may be a token, so do not show it.
-        let role = words.next().and_then(|word| Role::ALL.into_iter().find(|role| role.name() == word));
+        let role = words.next().and_then(Role::named);
         let role = role.ok_or(TokenLineError::UnknownRole)?;
         let token = words.next().ok_or(TokenLineError::Missing)?;
         if words.next().is_some() {

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::auth::guard::{UNKNOWN_TOKEN, with_advice};
+use crate::auth::guard::{UNKNOWN_TOKEN, role_limit, with_advice};
 use crate::config::options::{Access, Cors};
 use crate::config::tokens::{Role, TOKEN_BYTES_MAX};
 use crate::context::AppState;
@@ -72,7 +72,7 @@ pub(crate) async fn socket(
         Refused::new(StatusCode::BAD_REQUEST, "not_websocket", message)
     })?;
     let upgrade = limited(upgrade, app.options.limits.body_bytes_max);
-    let operator = OperatorSocket::admit(app, sockets, headers.contains_key(header::AUTHORIZATION));
+    let operator = OperatorSocket::admit(app, sockets, &headers);
     let ending = ending.map(|it| it.0).unwrap_or_default();
     Ok(upgrade.on_upgrade(move |socket| session::serve(socket, operator, ending)))
 }
@@ -104,6 +104,8 @@ struct OperatorSocket {
     sockets: Arc<Sockets>,
     /// Whether the request for the socket had the header `Authorization`.
     has_header: bool,
+    /// The highest role that the request for the socket has allowed.
+    role_limit: Role,
     may_perform: bool,
     /// The page's key in request ids, once `hello` has arrived.
     key: u128,
@@ -127,14 +129,15 @@ fn unsupported(why: &str) -> SocketEnd {
 }
 
 impl OperatorSocket {
-    fn admit(app: Arc<AppState>, sockets: Arc<Sockets>, has_header: bool) -> Result<OperatorSocket, SocketEnd> {
+    fn admit(app: Arc<AppState>, sockets: Arc<Sockets>, headers: &HeaderMap) -> Result<OperatorSocket, SocketEnd> {
         // Count the socket now: the connection's own permit ends with the response.
         let place = sockets.strangers.clone().try_acquire_owned().ok().zip(Counted::within(connections_allowed()));
         let (stranger, counted) = place.ok_or_else(|| busy("too many sockets are open; try again in a moment"))?;
         Ok(OperatorSocket {
             app,
             sockets,
-            has_header,
+            has_header: headers.contains_key(header::AUTHORIZATION),
+            role_limit: role_limit(headers),
             may_perform: false,
             key: 0,
             stranger: Some(stranger),
@@ -150,7 +153,7 @@ impl OperatorSocket {
             return Err(unsupported("the application controls access to this node"));
         }
         self.may_perform = match (access.role_of(token), token) {
-            (Some(role), _) => role >= Role::Perform,
+            (Some(role), _) => role.min(self.role_limit) >= Role::Perform,
             (None, Some(_)) => return Err(unauthorized(&with_advice(access, UNKNOWN_TOKEN))),
             // The same holds for a proxy that adds the token.
             (None, None) if self.has_header => {

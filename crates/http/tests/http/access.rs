@@ -346,3 +346,25 @@ async fn by_default_only_the_owners_client_is_served() {
     assert!(methods.expect("the client finds the token").contains(&"append".to_owned()));
     world.close().await;
 }
+
+#[tokio::test]
+async fn a_header_lowers_a_role_and_never_raises_it() {
+    let world = World::open(1, with_tokens()).await;
+    let cases =
+        [(ADMIN, "read", "read"), (ADMIN, "perform", "perform"), (ADMIN, "raed", "read"), (READ, "admin", "read")];
+    for (token, asked, role) in cases {
+        let authorization = format!("Bearer {token}");
+        let headers = [
+            ("authorization", &*authorization),
+            ("content-type", "application/json"),
+            ("conflux-role", asked),
+            ("conflux-site", "shop.example"),
+        ];
+        let access = world.server().ask("GET", "/inspect/access", &headers, "").await.json(200);
+        assert_eq!(access, json!({"tokens": true, "role": role, "site": "shop.example"}));
+        let call = world.server().ask("POST", "/perform", &headers, r#"{"method": "append", "args": ["a"]}"#).await;
+        assert_eq!(call.status, if role == "read" { 403 } else { 200 }, "{asked}");
+        world.server().ask("GET", "/backup", &headers, "").await.error(403, "forbidden");
+    }
+    world.server().ask("GET", "/state", &[("conflux-role", "admin")], "").await.error(401, "unauthorized");
+}

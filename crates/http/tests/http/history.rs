@@ -35,7 +35,10 @@ async fn roles_limit_arguments_searches_and_dry_runs() {
     let (node, server) = with_note(with_tokens()).await;
     post(&server, PERFORM, "/perform", json!({"method": "note", "args": ["swordfish"]})).await.error(409, "rejected");
     for (token, role) in [(READ, "read"), (PERFORM, "perform"), (ADMIN, "admin")] {
-        assert_eq!(get(&server, token, "/inspect/access").await.json(200), json!({"tokens": true, "role": role}));
+        assert_eq!(
+            get(&server, token, "/inspect/access").await.json(200),
+            json!({"tokens": true, "role": role, "site": null})
+        );
         let log = get(&server, token, "/inspect/log").await;
         assert_eq!(log.json(200)["calls"][0]["caller"], "anna");
         for secret in ["swordfish", "sesame"] {
@@ -44,7 +47,10 @@ async fn roles_limit_arguments_searches_and_dry_runs() {
             assert_eq!(found["calls"].as_array().map(Vec::len), Some(usize::from(token == ADMIN)), "{role}: {found}");
         }
     }
-    assert_eq!(get(&server, "wrong", "/inspect/access").await.json(200), json!({"tokens": true, "role": null}));
+    assert_eq!(
+        get(&server, "wrong", "/inspect/access").await.json(200),
+        json!({"tokens": true, "role": null, "site": null})
+    );
 
     let call = json!({"method": "note", "args": ["again"], "caller": "anna"});
     post(&server, READ, "/inspect/dry-run", call.clone()).await.error(403, "forbidden");

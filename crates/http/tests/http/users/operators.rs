@@ -78,6 +78,15 @@ async fn tokens_origins_and_the_subscriber_limit_apply() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_header_lowers_the_role_of_a_socket() {
+    let world = World::open(1, with_tokens()).await;
+    let mut page = Page::with_header(world.server().address, Some(("conflux-role", "read"))).await;
+    page.send(json!({"type": "hello", "page": "1", "token": PERFORM})).await;
+    assert_eq!(page.next().await["type"], "welcome");
+    assert_eq!(page.perform((1, 1), "append", json!(["no"])).await["code"], "forbidden");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn embedded_routers_have_no_socket() {
     let world = World::open(1, Options { access: Access::Application, ..open_options() }).await;
     assert_eq!(greet(world.server().address, None).await.1["code"], "unsupported");

@@ -168,9 +168,13 @@ impl Page {
 
     /// Connects as a proxy does for a user at `address`.
     pub(super) async fn forwarded(port: SocketAddr, address: Option<&str>) -> Page {
+        Page::with_header(port, address.map(|address| ("x-forwarded-for", address))).await
+    }
+
+    pub(super) async fn with_header(port: SocketAddr, header: Option<(&'static str, &str)>) -> Page {
         let mut request = format!("ws://{port}/socket").into_client_request().unwrap();
-        if let Some(address) = address {
-            request.headers_mut().insert("x-forwarded-for", address.parse().unwrap());
+        if let Some((name, value)) = header {
+            request.headers_mut().insert(name, value.parse().unwrap());
         }
         let (socket, _) = client_async(request, TcpStream::connect(port).await.unwrap()).await.unwrap();
         Page { socket, received: Vec::new(), room: None, time: Value::Null }
