@@ -6,6 +6,7 @@ import fs from 'node:fs'
 import net from 'node:net'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
+import { Duplex } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { Refusal, indented, refuse } from './report.js'
 
@@ -34,7 +35,7 @@ export class Machine {
   /** @type {string[]} */
   #options
   /** @type {import('node:child_process').ChildProcess | undefined} */
-  #lock
+  #holder
 
   /** @param {import('./project.js').Destination} destination @param {string} directory for the socket of the shared connection */
   constructor({ id, ssh, address }, directory) {
@@ -99,12 +100,24 @@ export class Machine {
   }
 
   /** Connects, and keeps other deploys away until this process ends. */
-  async lock() {
-    const child = this.#spawn(
-      "flock --wait 5 --conflict-exit-code 75 /run/conflux-deploy.lock sh -c 'echo locked; cat'",
-    )
+  lock() {
+    return this.#hold('flock --wait 5 --conflict-exit-code 75 /run/conflux-deploy.lock')
+  }
+
+  /** Keeps the shared connection open until `unlock`, or until this process ends. It keeps no deploy away. */
+  async stayConnected() {
+    if (this.#holder?.stdin?.writable !== true) await this.#hold('env')
+  }
+
+  /**
+   * Starts a shell that lasts until its input ends.
+   *
+   * @param {string} wrapper the command that runs the shell
+   */
+  async #hold(wrapper) {
+    const child = this.#spawn(`${wrapper} sh -c 'echo locked; cat'`)
     const ended = this.#collect(child)
-    this.#lock = child
+    this.#holder = child
     // The shell's start-up files may print something first.
     const locked = new Promise((resolve) => {
       child.stdout.on('data', (text) => text.includes('locked\n') && resolve(null))
@@ -119,7 +132,48 @@ export class Machine {
   }
 
   unlock() {
-    this.#lock?.stdin?.end()
+    this.#holder?.stdin?.end()
+  }
+
+  /**
+   * Opens a connection from the machine to an address. Unlike a forwarded port, no other program of this computer can use it.
+   *
+   * @param {string} address
+   */
+  tunnel(address) {
+    const child = spawn('ssh', [...this.#options, '-W', address, this.ssh])
+    const stream = new Duplex({
+      allowHalfOpen: false,
+      read: () => child.stdout.resume(),
+      write: (chunk, _, done) => child.stdin.write(chunk, () => done()),
+      final: (done) => child.stdin.end(() => done()),
+      destroy(error, done) {
+        child.kill()
+        child.stdout.destroy()
+        done(error)
+      },
+    })
+    let errors = ''
+    let hasAnswered = false
+    child.stdin.on('error', () => {})
+    child.stderr.setEncoding('utf8').on('data', (text) => {
+      errors += text
+    })
+    child.stdout.on('data', (chunk) => {
+      hasAnswered = true
+      if (!stream.push(chunk)) child.stdout.pause()
+    })
+    child.stdout.on('end', () => {
+      if (!hasAnswered) return void child.stdin.end()
+      stream.push(null)
+      // An idle connection has no reader that would notice its end.
+      stream.read(0)
+    })
+    child.on('error', (error) => stream.destroy(error))
+    child.on('close', () => {
+      if (!hasAnswered) stream.destroy(new Unreachable(errors.trim() || `${address} has not answered`))
+    })
+    return stream
   }
 
   /**

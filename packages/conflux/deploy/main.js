@@ -6,6 +6,7 @@ import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { OPTIMIZE, isUnoptimized } from '../lib/native.js'
 import { back, deploy } from './commands.js'
+import { openDevtools } from './devtools.js'
 import { HOME, KEY, OPERATORS, inRelease } from './layout.js'
 import { Machine, quoted } from './machine.js'
 import { ignoreOutputInGit } from './private-files.js'
@@ -38,11 +39,13 @@ Commands:
       --force           Also if the application seems to run on other machines
   status                Show each node. The exit status is 1 if one needs a person
   logs                  Show the end of each node's log
+  devtools              Print a link to the devtools of a running node, which works until you end the command
+      --write           Also allow calls, edits and all other changes. Default: read-only
   verify                Test the backup by restoring it into a scratch directory
       --all             Check every time that the backup has, and not only the latest ones
   run ARGUMENT...       Run \`conflux ARGUMENT...\` on the first machine, as in: run purge
                         A file that it writes is kept in /var/lib/conflux/files on that machine.
-                        A local file after \`import\` or --rooms is sent there
+                        A local file after \`import\` or --rooms, or the patch of \`edit\`, is sent there
 
 Exit status: 0 done, 1 failed or refused, 2 usage.`
 
@@ -95,7 +98,7 @@ rm "$stamp"
 exit $status`
 
 /** The commands of the program whose output has users' data. */
-const PRINT_DATA = new Set(['state', 'provisional', 'sql', 'log', 'diff', 'import'])
+const PRINT_DATA = new Set(['state', 'provisional', 'sql', 'log', 'diff', 'import', 'failures', 'edit'])
 
 /** Runs the program on the first machine that answers. @param {Task} task @param {string[]} words @returns {Promise<number>} */
 async function runProgram({ machines: [first, ...others], ...rest }, words) {
@@ -150,6 +153,7 @@ const COMMANDS = {
   restore: [restore, ['time', 'index', 'copy', 'replace', 'force']],
   status: [showStatus, []],
   logs: [(task) => onEach(task, 'journalctl --unit conflux --lines 100 --no-pager').then(exitOf), []],
+  devtools: [openDevtools, ['write']],
   verify: [verify, ['all']],
   run: [
     (task, words) =>
@@ -170,7 +174,7 @@ function parse(words) {
   if (!Object.hasOwn(COMMANDS, name)) throw new TypeError(`there is no command ${name}`)
   const [command, known] = COMMANDS[name]
   // `npm run deploy --dry-run` gives the flag to npm, and would deploy.
-  for (const flag of ['dry-run', 'force', 'time', 'index', 'copy', 'replace', 'all']) {
+  for (const flag of ['dry-run', 'force', 'time', 'index', 'copy', 'replace', 'all', 'write']) {
     if (process.env[`npm_config_${flag.replace('-', '_')}`])
       throw new TypeError(
         `npm has taken --${flag} for itself: write \`npm run deploy --\` before the arguments`,
@@ -209,6 +213,8 @@ export async function main(words) {
   process.on('exit', () => fs.rmSync(directory, { recursive: true, force: true }))
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
     process.on(signal, () => {
+      // A signal is the only way to end this command.
+      if (parsed.command === openDevtools) process.exit(0)
       console.error('conflux deploy: interrupted. Run the command again to finish it')
       process.exit(130)
     })

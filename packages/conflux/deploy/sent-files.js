@@ -27,11 +27,26 @@ const resolved = (file) => path.resolve(process.env.INIT_CWD ?? '', file)
 /** @param {string} file */
 const isFile = (file) => fs.statSync(resolved(file), { throwIfNoEntry: false })?.isFile() === true
 
+/** The options of `conflux edit` that take no value. */
+const EDIT_SWITCHES = new Set(['--dry-run', '--json', '--'])
+
+/**
+ * Returns whether the word at a position is one that can name a command's input.
+ *
+ * @param {string[]} words
+ * @param {number} position
+ */
+function isInput(words, position) {
+  const before = words[position - 1] ?? ''
+  if (words[0] !== 'edit') return ['import', '--rooms'].includes(before)
+  // The patch may stand anywhere, and a room or a reason may happen to be the name of a file.
+  const isValue = /^--[^=]*$/.test(before) && !EDIT_SWITCHES.has(before)
+  return position > 0 && !isValue
+}
+
 /** Returns the local file that a command reads, if it has one. @param {string[]} words @returns {Promise<SentFile | undefined>} */
 export async function fileToSend(words) {
-  const position = words.findIndex(
-    (word, nth) => ['import', '--rooms'].includes(words[nth - 1]) && isFile(word),
-  )
+  const position = words.findIndex((word, nth) => isInput(words, nth) && isFile(word))
   if (position === -1) return undefined
   const local = words[position]
   const hash = createHash('sha256').update(path.basename(local))

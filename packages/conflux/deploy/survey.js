@@ -18,6 +18,17 @@ const CURL = 'curl --silent --fail --globoff --noproxy "*" --max-time 5'
 const askNode = (route) =>
   `runuser -u conflux -- sed 's/^/Authorization: Bearer /' ${TOKEN} | ${CURL} --header @- http://${OPERATORS}${route}`
 
+/**
+ * Returns the token of a machine's node, or an empty text if the node does not run. It does not wait for a deploy's step.
+ *
+ * @param {Machine} machine
+ */
+export async function tokenOf(machine) {
+  const script = `printf '\\ntoken='; runuser -u conflux -- cat ${TOKEN}`
+  const { stdout } = await machine.attempt(script, false)
+  return /^token=([!-~]+)$/m.exec(stdout)?.[1] ?? ''
+}
+
 /** The command that prints each fact. */
 const FACTS = {
   id: 'cat /etc/conflux/id',

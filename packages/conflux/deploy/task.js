@@ -20,7 +20,7 @@ import { survey } from './survey.js'
  * @property {import('./project.js').Project} project
  * @property {Machine[]} machines
  * @property {string} directory for temporary files
- * @property {{ force?: boolean, 'dry-run'?: boolean, time?: string, index?: string, copy?: string, replace?: boolean, all?: boolean }} flags
+ * @property {{ force?: boolean, 'dry-run'?: boolean, time?: string, index?: string, copy?: string, replace?: boolean, all?: boolean, write?: boolean }} flags
  */
 
 /** @param {Task} task */
