@@ -147,7 +147,7 @@ pub use api::container::{BatchContext, Call, Container, Decided, Decision, Failu
 pub use api::effects::{AttemptCount, Bookmark, Effect, InvalidEffect, Listing};
 pub use api::effects::{EffectOutcome, Effects};
 #[doc(hidden)]
-pub use api::job::{Job, JobCalls, JobProgress};
+pub use api::job::{Job, JobCalls, JobProgress, StepRefusal};
 pub use api::lookup::Lookup;
 pub use api::reject::{Never, Reject};
 pub use api::room_access::RoomAccess;

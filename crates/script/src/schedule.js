@@ -110,7 +110,8 @@ const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
  * @property {string} [done] a mutation of the starting room's kind
  * @property {string | null} cursor the last room that has had its turn
  * @property {number} rooms counts the rooms in which the mutation has succeeded
- * @property {number} rejected counts those in which it has rejected
+ * @property {number} rejected counts those in which it has rejected, and those that the job has given up
+ * @property {Record<string, string>} [givenUp] the first rooms that the job has given up, each with the reason
  * @property {Record<string, Retry>} aside the rooms that wait for another attempt
  * @property {number} [otherSteps] counts the steps that neither `rooms` nor `rejected` counts
  * @property {true} [isScanned] whether a step has found no room behind the cursor

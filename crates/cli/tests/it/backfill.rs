@@ -214,7 +214,7 @@ fn an_import_does_not_start_an_ended_job_again() {
 }
 
 #[test]
-fn a_job_may_shrink_a_full_room_but_not_grow_it() {
+fn a_job_gives_up_a_full_room_unless_it_shrinks_it() {
     let place = TestDir::new("backfill-full");
     let node = Node::start(&place.write("app.js", USERS), &["--room-bytes-max", "2000"]);
     join(&node.at, &["free", "paid"]);
@@ -226,7 +226,9 @@ fn a_job_may_shrink_a_full_room_but_not_grow_it() {
 
     let write =
         |length| node.ask(&["each", "users", "write", length, "--where", r#"{"plan": "paid"}"#, "--room", "user/0"]);
-    write("5000").ended_with(1).says(&["set aside user/1", "--room-bytes-max"]);
+    let grown = write("5000").ended_with(3).prints(&["finished: 0 succeeded, 1 rejected, 0 set aside"]);
+    grown.says(&["gave up user/1", "--room-bytes-max"]);
+    node.ask(&["status"]).prints(&["jobs: 0 open", "has given up the room"]);
     write("3000").ended_with(0).prints(&["finished: 1 succeeded"]);
     assert_eq!(state(&node, "user/1")["notes"], "x".repeat(3000));
 }

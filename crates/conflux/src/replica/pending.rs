@@ -74,7 +74,7 @@ pub struct PendingJob {
     pub cursor: Option<String>,
     /// The number of rooms in which the mutation has succeeded.
     pub rooms: u64,
-    /// The number of rooms in which it has rejected.
+    /// The number of rooms in which it has rejected, or that the job has given up.
     pub rejected: u64,
     /// The rooms that wait for another attempt.
     pub aside: Vec<AsideRoom>,

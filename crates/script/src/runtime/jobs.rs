@@ -1,15 +1,16 @@
 //! Reads and advances the jobs that `each` has put into a room's state. `schedule.js` adds and removes them, and describes their form.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::lookups::{LookupError, LookupMistake, Seeker};
-use conflux_core::mutation::{EACH, FINISH, STEP};
+use conflux_core::mutation::{EACH, FINISH, RESCHEDULE, STEP};
 use conflux_core::reach::NEEDS_ROOMS;
 use conflux_core::tables::Entries;
-use conflux_core::{Failure, Job, JobProgress, Lookup, RoomName, level, plain_json};
-use serde::{Deserialize, Serialize};
+use conflux_core::{Failure, Job, JobProgress, Lookup, RoomName, StepRefusal, level, plain_json};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::base::call::Method;
@@ -20,13 +21,14 @@ use crate::tree::{ObjectBuilder, Tree};
 /// A job takes no further room while this many are set aside.
 const ASIDE_MAX: usize = 100;
 
+/// At most this many jobs of a room wait only for rooms that are set aside. That is half of `JOBS_MAX` in `schedule.js`, so a room
+/// in which a mutation always fails cannot keep the starting room from starting jobs.
+const WAITING_MAX: usize = 128;
+
 /// As for a timer, the first retry follows after a minute. The pause doubles with each failure, up to an hour. The leader
 /// relies on that limit in `job_plans.rs`.
 const RETRY_MINUTES_MAX: f64 = 60.0;
 const MINUTE_MS: f64 = 60_000.0;
-
-/// A job stores this many bytes of each failure. The node's log has all of it.
-const FAILURE_BYTES_MAX: usize = 600;
 
 /// The number of steps in a job's first batch. Steps behind the last room are wasted, so later batches grow with the job.
 const FIRST_STEPS: usize = 4;
@@ -44,20 +46,6 @@ pub(super) enum JobMisfit {
     UnknownMutation { table: String, mutation: String, known: Vec<String> },
     #[error(transparent)]
     Level(#[from] Failure),
-}
-
-/// The reason why a job's mutation has not taken effect.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum StepRefusal {
-    Rejection,
-    Failure(String),
-}
-
-impl StepRefusal {
-    pub(super) fn of_failure(failure: &str) -> StepRefusal {
-        StepRefusal::Failure(failure[..failure.floor_char_boundary(FAILURE_BYTES_MAX)].into())
-    }
 }
 
 /// The arguments of a call of [`STEP`] or [`FINISH`].
@@ -118,6 +106,31 @@ pub(super) enum Visited<'a> {
     /// The mutation has not run, and will not.
     Skipped,
     Failed(&'a str),
+    /// The mutation cannot take effect for this reason, and is not retried.
+    GivenUp(&'a str),
+}
+
+impl<'a> Visited<'a> {
+    /// Returns the result of a visit by a step that only records a `refusal`.
+    pub(super) fn of_refusal(refusal: &'a StepRefusal, visit: &Visit, starting_room: Option<&RoomName>) -> Visited<'a> {
+        match refusal {
+            StepRefusal::Rejection => Visited::Rejected,
+            StepRefusal::Failure(failure) => Visited::Failed(failure),
+            StepRefusal::Full { reason, reached } => {
+                // The leader has judged a run in which the earlier steps of the batch took effect. If those have changed which
+                // rooms match, the refusal may be meant for another room.
+                let is_meant = reached.contains(&visit.room) || starting_room == Some(&visit.room);
+                if is_meant { Visited::GivenUp(reason) } else { Visited::Failed(reason) }
+            }
+        }
+    }
+}
+
+/// A job after one of its calls.
+pub(super) struct AdvancedJob {
+    pub(super) job: Tree,
+    /// A sentence for the operator, if the call has given up rooms.
+    pub(super) problem: Option<String>,
 }
 
 /// One job in a schedule.
@@ -160,14 +173,33 @@ fn is_retry_due(retry: &Tree, has_come: impl Fn(f64) -> bool) -> bool {
     has_come(number_in(retry, "time")) || !has_come(failed_at(retry))
 }
 
+fn failure_of(retry: &Tree) -> &str {
+    retry.field("failure").and_then(Tree::as_str).unwrap_or_default()
+}
+
 /// Returns the end of a sentence about a failure that is retried.
 fn retry_text(retry: &Tree) -> String {
     let pause = match count_in(retry, "minutes") {
         1 => "a minute".to_owned(),
         minutes => format!("{minutes} minutes"),
     };
-    let failure = retry.field("failure").and_then(Tree::as_str).unwrap_or_default();
-    format!("is tried again after {pause}: {failure}")
+    format!("is tried again after {pause}: {}", failure_of(retry))
+}
+
+fn increase(job: &mut Tree, count: &str) {
+    let increased = number_in(job, count) + 1.0;
+    job.put(key(count), Tree::number(increased));
+}
+
+/// Counts a room as a rejection, and stores its name for the operator.
+fn give_up(job: &mut Tree, room: &RoomName, reason: &str) {
+    increase(job, "rejected");
+    let earlier = job.field("givenUp").filter(|rooms| rooms.is_object());
+    let mut rooms = earlier.cloned().unwrap_or_else(|| ObjectBuilder::default().build());
+    if rooms.len() < JobProgress::GIVEN_UP_MAX {
+        rooms.put(key(room), Tree::text(reason.as_bytes()));
+        job.put(key("givenUp"), rooms);
+    }
 }
 
 impl<'a> StoredJob<'a> {
@@ -203,6 +235,11 @@ impl<'a> StoredJob<'a> {
         !self.is_scanned() && self.aside.len() < ASIDE_MAX
     }
 
+    /// Returns whether only the rooms that are set aside are left.
+    fn is_waiting(self) -> bool {
+        self.is_scanned() && self.aside.len() > 0
+    }
+
     /// Returns whether only the job's end is left.
     pub(super) fn is_finishing(self) -> bool {
         self.is_scanned() && self.aside.len() == 0
@@ -235,6 +272,17 @@ impl<'a> StoredJob<'a> {
         retries
     }
 
+    fn given_up(self) -> BTreeMap<String, String> {
+        let mut reasons = BTreeMap::new();
+        if let Some(rooms) = self.tree.field("givenUp").filter(|rooms| rooms.is_object()) {
+            rooms.each_property(|room, reason| {
+                let room = String::from_utf8_lossy(room.text()).into_owned();
+                reasons.insert(room, reason.as_str().unwrap_or_default().to_owned());
+            });
+        }
+        reasons
+    }
+
     /// Returns the time from which the job has work.
     fn due_ms(self) -> Option<u64> {
         if self.takes_rooms() {
@@ -264,20 +312,44 @@ impl<'a> StoredJob<'a> {
         Some(format!("the job of {mutation} has set the room {room:?} aside, which {}", retry_text(retry)))
     }
 
-    /// Returns the job after a step has found no further room.
-    pub(super) fn after_scan(self) -> Tree {
-        let mut job = self.counting("otherSteps");
+    /// Returns the job after a step has found no further room. `schedule` has the jobs of its starting room.
+    pub(super) fn after_scan(self, schedule: &Tree) -> AdvancedJob {
+        let mut job = self.tree.clone();
+        increase(&mut job, "otherSteps");
         job.put(key("isScanned"), Tree::Bool(true));
-        job
+        if self.aside.len() == 0 || waiting_jobs(schedule) < WAITING_MAX {
+            return AdvancedJob { job, problem: None };
+        }
+
+        let mut names = Vec::new();
+        for (room, retry) in self.retries() {
+            give_up(&mut job, &room, failure_of(retry));
+            names.push(room.to_string());
+        }
+        job.put(key("aside"), ObjectBuilder::default().build());
+        let problem = format!(
+            "the job of {} has given up the rooms in which it has failed, because {WAITING_MAX} other jobs already wait for \
+             retries: {}",
+            self.mutation,
+            names.join(", ")
+        );
+        AdvancedJob { job, problem: Some(problem) }
     }
 
     /// Returns the job after a room has had its turn.
-    pub(super) fn after_visit(self, visit: &Visit, result: Visited<'_>, now_ms: f64) -> Tree {
-        let mut job = self.counting(match result {
-            Visited::Succeeded => "rooms",
-            Visited::Rejected => "rejected",
-            Visited::Skipped | Visited::Failed(_) => "otherSteps",
-        });
+    pub(super) fn after_visit(self, visit: &Visit, result: Visited<'_>, now_ms: f64) -> AdvancedJob {
+        let mut job = self.tree.clone();
+        let mut problem = None;
+        match result {
+            Visited::Succeeded => increase(&mut job, "rooms"),
+            Visited::Rejected => increase(&mut job, "rejected"),
+            Visited::Skipped | Visited::Failed(_) => increase(&mut job, "otherSteps"),
+            Visited::GivenUp(reason) => {
+                give_up(&mut job, &visit.room, reason);
+                problem =
+                    Some(format!("the job of {} has given up the room {:?}: {reason}", self.mutation, visit.room));
+            }
+        }
         if !visit.is_retry {
             job.put(key("cursor"), Tree::text(visit.room.as_bytes()));
         }
@@ -289,22 +361,24 @@ impl<'a> StoredJob<'a> {
             _ => aside.remove(key(&visit.room)),
         }
         job.put(key("aside"), aside);
-        job
+        AdvancedJob { job, problem }
     }
 
     /// Returns the job after its end has failed.
-    pub(super) fn after_failed_end(self, failure: &str, now_ms: f64) -> Tree {
+    pub(super) fn after_failed_end(self, failure: &str, now_ms: f64) -> AdvancedJob {
         let mut job = self.tree.clone();
         job.put(key("doneRetry"), next_retry(self.tree.field("doneRetry"), failure, now_ms));
-        job
+        AdvancedJob { job, problem: None }
     }
+}
 
-    /// Returns the job with one of its counts increased.
-    fn counting(self, count: &str) -> Tree {
-        let mut job = self.tree.clone();
-        job.put(key(count), Tree::number(number_in(self.tree, count) + 1.0));
-        job
+/// Counts the jobs of a schedule that wait only for rooms that are set aside.
+fn waiting_jobs(schedule: &Tree) -> usize {
+    let mut count = 0;
+    if let Some(jobs) = schedule.field("jobs") {
+        jobs.each_property(|_, job| count += usize::from(StoredJob::of(job).is_some_and(StoredJob::is_waiting)));
     }
+    count
 }
 
 /// Returns a schedule in which the job `id` has a new value.
@@ -374,6 +448,7 @@ impl Script {
             cursor: job.cursor().map(str::to_owned),
             rooms: count_in(job.tree, "rooms"),
             rejected: count_in(job.tree, "rejected"),
+            given_up: job.given_up(),
             aside: job.aside.len(),
             is_paused,
             failure: failure.or_else(|| job.latest_failure()),
@@ -382,10 +457,14 @@ impl Script {
         let id = id.to_owned();
         let room = room.cloned();
         let steps = job.steps();
-        let method = move |position: usize, failure: Option<&str>| {
+        let method = move |position: usize, refusal: Option<&StepRefusal>| {
+            // The job ends as if `done` had rejected.
+            if is_finishing && let Some(StepRefusal::Full { reason, .. }) = refusal {
+                let request = json!({"finished": id, "rejection": reason});
+                return Method::new(RESCHEDULE, vec![request]).with_room(room.as_ref());
+            }
             let (name, number) = if is_finishing { (FINISH, 0) } else { (STEP, steps.saturating_add(position as u64)) };
-            let refusal = failure.map(StepRefusal::of_failure);
-            JobCall { id: id.clone(), number, refusal }.into_method(name, room.as_ref())
+            JobCall { id: id.clone(), number, refusal: refusal.cloned() }.into_method(name, room.as_ref())
         };
         Job { progress, due_ms, is_finishing, calls_max: job.calls_max(), method: Arc::new(method) }
     }

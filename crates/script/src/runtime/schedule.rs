@@ -5,14 +5,14 @@ use std::cmp::Ordering;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::mutation::{FINISH, STEP};
 use conflux_core::tables::Entries;
-use conflux_core::{Decision, Failure, Payload, Reject, RoomName, RoomScope, Wake, plain_json};
+use conflux_core::{Decision, Failure, Payload, Reject, RoomName, RoomScope, StepRefusal, Wake, plain_json};
 use serde_json::{Value, json};
 
 use crate::base::call::{Action, Method};
 use crate::base::mutation::{ATTEMPT, OUTCOME, REPEAT, RESCHEDULE, TIMER};
 use crate::base::rules::MESSAGE_MAX;
 use crate::runtime::exports::Script;
-use crate::runtime::jobs::{JobCall, StepRefusal, is_job_call};
+use crate::runtime::jobs::{JobCall, is_job_call};
 use crate::tree::{self, Tree};
 
 /// One of the leader's own calls for a timer, an effect or the end of a job.

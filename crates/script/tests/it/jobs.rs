@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use conflux_core::bugs::Bug;
 use conflux_core::lookups::{FoundRow, IndexScan, LookupError, Seeker, TableReader, with_reader};
-use conflux_core::{Agendas, BatchContext, Call, Container, Decision, Job, Payload, RoomName, level};
+use conflux_core::{
+    Agendas, BatchContext, Call, Container, Decision, Job, JobProgress, Payload, RoomName, StepRefusal, level,
+};
 use conflux_script::{Method, Options, ScriptContainer};
 use serde_json::{Value, json};
 
@@ -91,9 +93,14 @@ impl Shop {
         self.app.call(room, "evaluate", &json!([code]))
     }
 
-    fn job(&self) -> Option<Job<Method>> {
+    fn jobs(&self) -> Vec<Job<Method>> {
         let rooms = [Some(RoomName::new("shop").unwrap())];
-        self.app.script.agendas(&self.app.state, &rooms, true, &[]).pop().unwrap().jobs.pop()
+        self.app.script.agendas(&self.app.state, &rooms, true, &[]).pop().unwrap().jobs
+    }
+
+    /// Returns the job that has work first.
+    fn job(&self) -> Option<Job<Method>> {
+        self.jobs().into_iter().min_by_key(|job| job.due_ms)
     }
 
     fn batch(&self) -> BatchContext {
@@ -240,9 +247,9 @@ fn a_job_pauses_while_a_hundred_rooms_are_set_aside() {
     let names = Vec::from_iter((100..202).map(|nth| format!("u{nth}")));
     let mut shop = Shop::with(&Vec::from_iter(names.iter().map(|name| (name.as_str(), "fine"))));
     shop.start("notify");
-    // The leader refuses these steps, as it does for rooms that are full.
+    // The leader refuses these steps, as it does for rooms that are held.
     for _ in 0..101 {
-        let refused = (shop.job().unwrap().method)(0, Some("it is full"));
+        let refused = (shop.job().unwrap().method)(0, Some(&StepRefusal::of_failure("it is held")));
         shop.decide([refused]);
     }
     let progress = shop.job().unwrap().progress;
@@ -250,6 +257,69 @@ fn a_job_pauses_while_a_hundred_rooms_are_set_aside() {
 
     shop.wait(1);
     assert!(shop.has_reported(102, 0));
+}
+
+/// Returns the leader's refusal of a call that has reached this full room.
+fn full(room: &str) -> StepRefusal {
+    StepRefusal::Full { reason: format!("{room} is full"), reached: vec![RoomName::new(room).unwrap()] }
+}
+
+#[test]
+fn any_number_of_full_rooms_is_given_up_and_reported() {
+    let names = Vec::from_iter((100..202).map(|nth| format!("u{nth}")));
+    let mut shop = Shop::with(&Vec::from_iter(names.iter().map(|name| (name.as_str(), "fine"))));
+    shop.start("notify");
+    for name in &names[..101] {
+        let refused = (shop.job().unwrap().method)(0, Some(&full(name)));
+        let problem = result(shop.decide([refused]).remove(0))["problem"].take();
+        assert_eq!(problem, format!("the job of notify has given up the room {name:?}: {name} is full"));
+    }
+    let given_up = shop.job().unwrap().progress.given_up;
+    assert_eq!((given_up.len(), given_up["u100"].as_str()), (JobProgress::GIVEN_UP_MAX, "u100 is full"));
+
+    shop.work();
+    assert!(shop.has_reported(1, 101));
+}
+
+#[test]
+fn a_refusal_for_another_room_loses_no_room() {
+    let mut shop = Shop::with(&[("anna", "fine")]);
+    shop.start("notify");
+    let refused = (shop.job().unwrap().method)(0, Some(&full("ben")));
+    shop.decide([refused]);
+    shop.wait(1);
+    assert!(shop.has_reported(1, 0));
+}
+
+#[test]
+fn a_done_that_would_change_a_full_room_ends_its_job() {
+    let mut shop = Shop::with(&[]);
+    shop.start("notify");
+    let last_step = (shop.job().unwrap().method)(0, None);
+    shop.decide([last_step]);
+    let refused = (shop.job().unwrap().method)(0, Some(&full("anna")));
+    let problem = result(shop.decide([refused]).remove(0))["problem"].take();
+    assert_eq!(problem, "the job of notify has reached all rooms, but its mutation report has rejected: anna is full");
+    assert!(shop.job().is_none());
+}
+
+#[test]
+fn a_room_that_always_fails_keeps_only_half_of_the_jobs_open() {
+    let mut shop = Shop::with(&[("anna", "throws")]);
+    for _ in 0..128 {
+        action(shop.app.call("shop", "start", &json!(["notify", ["old"]])));
+    }
+    for job in shop.jobs() {
+        shop.decide([(job.method)(0, Some(&StepRefusal::of_failure("broken"))), (job.method)(1, None)]);
+    }
+    shop.start("notify");
+    shop.work();
+    assert!(shop.has_reported(0, 1));
+    assert_eq!(shop.jobs().len(), 128);
+
+    action(shop.app.call("anna", "follow", &json!(["fine"])));
+    shop.wait(1);
+    assert_eq!(shop.got("anna")[0], "old");
 }
 
 #[test]

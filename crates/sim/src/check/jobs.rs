@@ -12,6 +12,9 @@ use crate::base::violation::{Checked, Wrong, hold};
 /// A job takes no further room while this many are set aside.
 const ASIDE_MAX: usize = 100;
 
+/// A job gives up the rooms that it has set aside if this many jobs of its starting room already wait for such rooms.
+const WAITING_MAX: usize = 128;
+
 /// The names of some rooms.
 pub(crate) type RoomNames = BTreeSet<String>;
 
@@ -44,7 +47,7 @@ struct WatchedJob {
     stored: Value,
     /// The rooms that match now, and those that have matched in every state since the start. `None` until the first search.
     rooms: Option<MatchingRooms>,
-    /// The rooms in which the mutation has succeeded or rejected.
+    /// The rooms in which the mutation has succeeded or rejected, or that the job has given up.
     visited: RoomNames,
 }
 
@@ -61,6 +64,11 @@ fn aside(job: &Value) -> impl Iterator<Item = (&String, &Value)> {
     job["aside"].as_object().into_iter().flatten()
 }
 
+/// Returns whether a job has only the rooms left that are set aside.
+fn is_waiting(job: &Value) -> bool {
+    job["isScanned"] == true && aside(job).next().is_some()
+}
+
 impl JobChecks {
     /// Records the `jobs` that `room` has after the action at `index`, and checks how they have changed.
     pub(crate) fn list(
@@ -71,6 +79,7 @@ impl JobChecks {
         index: u64,
     ) -> Checked {
         let mut earlier = self.open.remove(room).unwrap_or_default();
+        let waiting = earlier.values().filter(|job| is_waiting(&job.stored)).count();
         for (id, stored) in jobs {
             let new = || WatchedJob { started: index, stored: stored.clone(), rooms: None, visited: RoomNames::new() };
             let mut job = earlier.remove(&id).unwrap_or_else(new);
@@ -78,8 +87,13 @@ impl JobChecks {
                 && stepped == id
             {
                 let what = format!("the step at {index} of {}", job.name(room));
-                let was_retry = job.check_step(&stored, changes_other_rooms, &what)?;
-                self.retried += u64::from(was_retry);
+                if stored["isScanned"] == true && job.stored["isScanned"] != true {
+                    hold!(Jobs, !changes_other_rooms, "{what} changes a room after the last one")?;
+                    job.check_end_of_scan(&stored, waiting, &what)?;
+                } else {
+                    let was_retry = job.check_step(&stored, changes_other_rooms, &what)?;
+                    self.retried += u64::from(was_retry);
+                }
             }
             job.stored = stored;
             self.open.entry(room.clone()).or_default().insert(id, job);
@@ -141,6 +155,18 @@ impl JobChecks {
 impl WatchedJob {
     fn name(&self, room: &RoomName) -> String {
         format!("the job of {} that {room:?} has started at {}", self.stored["mutation"], self.started)
+    }
+
+    /// Checks the step that has found no further room, while `waiting` other jobs of the starting room waited for retries.
+    fn check_end_of_scan(&mut self, after: &Value, waiting: usize, what: &str) -> Checked {
+        let before = &self.stored;
+        let set_aside = RoomNames::from_iter(aside(before).map(|(room, _)| room.clone()));
+        let given_up = if waiting < WAITING_MAX { RoomNames::new() } else { set_aside.clone() };
+        let kept = RoomNames::from_iter(aside(after).map(|(room, _)| room.clone()));
+        let is_right = kept == &set_aside - &given_up && turns(after) == turns(before) + given_up.len() as u64;
+        hold!(Jobs, is_right, "{what} must give up exactly the rooms {given_up:?}: {before} becomes {after}")?;
+        self.visited.extend(given_up);
+        Ok(())
     }
 
     /// Checks a step that has left the job as `after`. Returns whether it was the turn of a room that was set aside.
@@ -220,6 +246,23 @@ mod tests {
         set_matching(&mut checks, &["a"]);
         set_matching(&mut checks, &["a", "b"]);
         assert_eq!(list(&mut checks, None, END), Ok(()));
+    }
+
+    #[test]
+    fn a_job_gives_up_its_rooms_only_behind_many_waiting_jobs() {
+        let waits = json!({"isScanned": true, "rejected": 0, "aside": {"a": {}}});
+        let gives_up = json!({"isScanned": true, "rejected": 1, "aside": {}});
+        let is_accepted = |waiting: usize, after: &Value| {
+            let site = RoomName::new("site").unwrap();
+            let mut checks = JobChecks::default();
+            let mut jobs = Map::from_iter((0..waiting).map(|nth| (nth.to_string(), waits.clone())));
+            jobs.insert("job".into(), json!({"rejected": 0, "aside": {"a": {}}}));
+            assert!(checks.list(&site, jobs.clone(), JobCause::Other, 1).is_ok());
+            jobs.insert("job".into(), after.clone());
+            checks.list(&site, jobs, JobCause::Step { id: "job", changes_other_rooms: false }, 2).is_ok()
+        };
+        assert!(is_accepted(WAITING_MAX - 1, &waits) && !is_accepted(WAITING_MAX - 1, &gives_up));
+        assert!(is_accepted(WAITING_MAX, &gives_up) && !is_accepted(WAITING_MAX, &waits));
     }
 
     #[test]

@@ -58,7 +58,7 @@ pub(crate) enum OwnCallPurpose {
         left: Vec<String>,
     },
     Removal,
-    /// A step of the job with this id. It may only set a room aside.
+    /// A step of the job with this id. It may only record a refusal.
     JobStep(String),
     /// The call that ends the job with this id, or postpones that.
     JobEnd(String),

@@ -70,7 +70,7 @@ Examples:
 
 The command starts a job, and shows its progress. The job survives elections and Ctrl-C; `conflux pending --cancel ID` ends it.
 A room in which the mutation fails is set aside, and is retried. If the job can only wait, the command exits with 1, unless it has
---follow. It exits with 3 if the mutation has rejected in any room. Starting a job needs the admin role.
+--follow. It exits with 3 if the mutation has rejected in any room, or if a room is full. Starting a job needs the admin role.
 {AT_HELP}
 {STATUS_HELP}"))]
     Each(EachOptions),

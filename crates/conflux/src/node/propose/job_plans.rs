@@ -7,7 +7,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use conflux_core::text::one_line;
-use conflux_core::{Job, JobCalls, JobProgress, RoomName};
+use conflux_core::{Job, JobCalls, JobProgress, RoomName, StepRefusal};
 use tokio::time::Instant;
 
 use crate::node::health::jobs::JobState;
@@ -39,14 +39,14 @@ pub(super) struct Stride<M> {
     pub(super) room: RoomName,
     pub(super) id: String,
     pub(super) count: usize,
-    /// Why the leader refuses the steps at some positions. Those steps only set their rooms aside.
-    pub(super) refusals: BTreeMap<usize, String>,
+    /// Why the leader refuses the steps at some positions. Those steps only record that.
+    pub(super) refusals: BTreeMap<usize, StepRefusal>,
     method: JobCalls<M>,
 }
 
 impl<M> Stride<M> {
     pub(super) fn methods(&self) -> impl Iterator<Item = M> {
-        (0..self.count).map(|position| (self.method)(position, self.refusals.get(&position).map(String::as_str)))
+        (0..self.count).map(|position| (self.method)(position, self.refusals.get(&position)))
     }
 }
 
@@ -416,7 +416,7 @@ mod tests {
 
     fn job(id: usize, due_ms: u64) -> Job<()> {
         let progress = JobProgress { id: id.to_string(), ..JobProgress::default() };
-        let method: JobCalls<()> = Arc::new(|_: usize, _: Option<&str>| ());
+        let method: JobCalls<()> = Arc::new(|_: usize, _: Option<&StepRefusal>| ());
         Job { progress, due_ms: Some(due_ms), is_finishing: false, calls_max: 1, method }
     }
 

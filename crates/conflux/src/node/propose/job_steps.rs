@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conflux_core::room_access::changed_rooms;
-use conflux_core::{Container, Found, Outcome, RoomName, Stamps, Store};
+use conflux_core::{Container, Found, Outcome, RoomName, Stamps, StepRefusal, Store};
 
 use crate::node::propose::job_plans::{Forecast, Stride};
 use crate::node::propose::leadership::Leadership;
@@ -238,8 +238,13 @@ impl<C: Container> Term<C> {
         for (position, step) in reviewed.iter().enumerate() {
             let refusal = match &step.objection {
                 None => continue,
-                Some(Objection::Fails(failure)) => Some(failure.clone()),
-                Some(Objection::Held(room)) => Some(format!("it has reached {room:?}, which an operator holds")),
+                Some(Objection::Fails(failure)) => Some(StepRefusal::of_failure(failure)),
+                Some(Objection::Full(reason)) => {
+                    Some(StepRefusal::Full { reason: reason.clone(), reached: step.ran.reached.clone() })
+                }
+                Some(Objection::Held(room)) => {
+                    Some(StepRefusal::of_failure(&format!("it has reached {room:?}, which an operator holds")))
+                }
                 // The forecast has the rooms to load, and those whose timers go first.
                 Some(Objection::Absent | Objection::Timer | Objection::Outdated) => None,
                 Some(Objection::Table(wait)) => {

@@ -239,7 +239,8 @@ impl<C: Container> Term<C> {
                 continue;
             }
             // A refused timer of a mutation must not hold up the room's other timers.
-            if let Some(Reviewed { objection: Some(Objection::Fails(failure)), .. }) = reviewed
+            if let Some(Reviewed { objection: Some(Objection::Fails(failure) | Objection::Full(failure)), .. }) =
+                reviewed
                 && let Some(method) = call.method.postponement(failure)
             {
                 again.push(OwnCall { method, ..call });
@@ -400,7 +401,7 @@ pub(super) fn why_ineffective<C: Container>(found: Found<C>, reviewed: Option<&R
         (Found::Decided(Outcome::Failed { failure, .. }), _) => Some(format!("it failed: {failure}")),
         (Found::Decided(Outcome::Rejected { rejection, .. }), _) => Some(format!("it was rejected: {rejection}")),
         (Found::Decided(_), _) => Some("the state asks for the same call again".into()),
-        (_, Some(Objection::Fails(message))) => Some(format!("it failed: {message}")),
+        (_, Some(Objection::Fails(message) | Objection::Full(message))) => Some(format!("it failed: {message}")),
         _ => None,
     }
 }

@@ -48,6 +48,8 @@ pub(super) enum Objection {
     /// It has searched a table that is not ready, or has reached a room whose due timer has.
     Table(TableWait),
     Fails(String),
+    /// It would change a full room, and so fails with this message.
+    Full(String),
     /// The leader has made the call for a state that an earlier call of the batch has changed.
     Outdated,
 }
@@ -119,7 +121,7 @@ impl<M: Payload + Clone> Review<'_, M> {
                 Some(early) if early.is_early() && has_missed_too_often => Some(Objection::Fails(UNSTABLE.into())),
                 Some(objection) => Some(objection),
                 None if call.table_wait.is_some() => call.table_wait.map(Objection::Table),
-                None if is_exact => self.refusal(store, call, user, &mut created).map(Objection::Fails),
+                None if is_exact => self.refusal(store, call, user, &mut created),
                 None => None,
             };
 
@@ -171,7 +173,7 @@ impl<M: Payload + Clone> Review<'_, M> {
         call: &'a Ran,
         user: Option<&UserCall>,
         created: &mut BTreeSet<&'a RoomName>,
-    ) -> Option<String> {
+    ) -> Option<Objection> {
         let rooms = self.scheduler.rooms();
         // Users can set timers, so the leader's own calls are exempt only in their own rooms.
         let is_limited = matches!(self.origin, CallOrigin::Leader(_)) || maker_of(user, || 0) != Maker::Operator;
@@ -179,11 +181,11 @@ impl<M: Payload + Clone> Review<'_, M> {
             && after >= before
             && *after > rooms.bytes_max()
         {
-            return Some(room_too_large(room, rooms.bytes_max()));
+            return Some(Objection::Full(room_too_large(room, rooms.bytes_max())));
         }
         for room in call.changed.iter().filter(|room| call.reached.contains(room)) {
             if is_limited && rooms.is_too_large(room) && !call.shrunk.contains(room) {
-                return Some(room_too_large(room, rooms.bytes_max()));
+                return Some(Objection::Full(room_too_large(room, rooms.bytes_max())));
             }
         }
 
@@ -192,7 +194,7 @@ impl<M: Payload + Clone> Review<'_, M> {
         let new = Vec::from_iter(call.changed.iter().filter(is_new));
         let rooms_max = self.scheduler.rooms_max();
         if is_limited && !new.is_empty() && store.room_count().unwrap_or(0) + created.len() + new.len() > rooms_max {
-            return Some(too_many_rooms(rooms_max));
+            return Some(Objection::Fails(too_many_rooms(rooms_max)));
         }
         created.extend(new);
         None
@@ -221,7 +223,9 @@ pub(super) fn remember(user: &mut UserCall, reviewed: &Reviewed) {
             let earlier = user.trial.as_ref().and_then(|trial| trial.table_wait);
             table_wait = Some(TableWait { until: earlier.map_or(wait.until, |it| it.until.min(wait.until)), ..*wait });
         }
-        Some(Objection::Fails(message)) => failure = Some(Failure { message: message.clone(), at: None }),
+        Some(Objection::Fails(message) | Objection::Full(message)) => {
+            failure = Some(Failure { message: message.clone(), at: None })
+        }
         Some(Objection::Outdated | Objection::Held(_)) | None => {}
     }
     user.trial =

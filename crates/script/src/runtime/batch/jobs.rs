@@ -6,7 +6,8 @@
 
 use conflux_core::lookups::LookupError;
 use conflux_core::mutation::{EACH, FINISH, RESCHEDULE, STEP};
-use conflux_core::{Call, Decision, Failure, Index, RoomName, reach};
+use conflux_core::{Call, Decision, Failure, Index, RoomName, StepRefusal, reach};
+use serde_json::json;
 
 use super::change::Mutated;
 use super::mutations::decided;
@@ -15,7 +16,7 @@ use crate::base::call::{Action, Method};
 use crate::base::failure_log;
 use crate::runtime::exports::{function, thrown};
 use crate::runtime::host::PartPosition;
-use crate::runtime::jobs::{JobCall, NextStep, StepRefusal, StoredJob, Visit, Visited, with_job};
+use crate::runtime::jobs::{AdvancedJob, JobCall, NextStep, StoredJob, Visit, Visited, with_job};
 use crate::runtime::schedule::Repeat;
 use crate::tree::{Edit, Tree};
 use crate::world::watchdog::Turn;
@@ -47,11 +48,10 @@ impl<'a> BatchRunner<'_, 'a> {
             _ => match self.find_step(job) {
                 // The leader discards a run whose table is not ready.
                 Ok(NextStep::Idle) | Err(LookupError::NotReady { .. }) => return Ok(NOTHING),
-                Ok(NextStep::EndOfScan) => (STEP, job.after_scan()),
+                Ok(NextStep::EndOfScan) => (STEP, job.after_scan(schedule)),
                 Ok(NextStep::Visit(visit)) => {
                     let (name, result) = match &refusal {
-                        Some(StepRefusal::Rejection) => (RESCHEDULE, Visited::Rejected),
-                        Some(StepRefusal::Failure(failure)) => (RESCHEDULE, Visited::Failed(failure)),
+                        Some(refusal) => (RESCHEDULE, Visited::of_refusal(refusal, &visit, called.room())),
                         None if self.queue_mutation(job, &visit)? => (job.mutation, Visited::Succeeded),
                         None => (STEP, Visited::Skipped),
                     };
@@ -64,9 +64,15 @@ impl<'a> BatchRunner<'_, 'a> {
             },
         };
 
+        let AdvancedJob { job: advanced, problem } = advanced;
         self.advanced = called.room().map(|room| (room.clone(), with_job(schedule, &id, advanced)));
         self.begin_requests(None, None)?;
-        let unchanged = Mutated { edit: Edit::Properties(Vec::new()), result: String::new() };
+        // The leader reports the result of an action with this name.
+        let (name, result) = match problem {
+            Some(problem) => (RESCHEDULE, json!({"problem": problem}).to_string()),
+            None => (name, String::new()),
+        };
+        let unchanged = Mutated { edit: Edit::Properties(Vec::new()), result };
         Ok(decided(self.action_of(called, name, &own, &unchanged, length_max)?))
     }
 

@@ -164,9 +164,20 @@ impl Follower {
                  that were seen. Check the result with `conflux sql`"
             );
         }
+        let given_up = &self.latest.given_up;
+        for (room, reason) in given_up {
+            tell!("{}", one_line(&format!("gave up {room}: {reason}")));
+        }
+        if given_up.len() == JobProgress::GIVEN_UP_MAX {
+            tell!(
+                "the job may have given up further rooms. `conflux log` names them, in the actions of room {:?}",
+                self.room
+            );
+        }
         if as_json {
             print_line(&json!({
                 "id": self.id, "room": self.room, "state": state, "rooms": rooms, "rejected": rejected, "aside": aside,
+                "given_up": given_up,
             }))?;
         } else {
             print_line(&format!("{state}: {rooms} succeeded, {rejected} rejected, {aside} set aside"))?;

@@ -97,7 +97,9 @@ impl EachOptions {
         }
         let Some((start, total)) = self.prepare(&client)? else {
             tell!("no room has a matching row, so no job was started");
-            let none = json!({"id": null, "room": null, "state": "finished", "rooms": 0, "rejected": 0, "aside": 0});
+            let none = json!({
+                "id": null, "room": null, "state": "finished", "rooms": 0, "rejected": 0, "aside": 0, "given_up": {},
+            });
             return if self.json { print_answer(&none) } else { Ok(Exit::Good) };
         };
         with_interrupt(async |interrupt| self.start(name, client, start, total, interrupt).await)

@@ -9,7 +9,7 @@ use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission}
 use conflux_core::tables::Replacements;
 use conflux_core::{
     Agenda, Agendas, BatchContext, Bookmark, Container, Context, Decided, Digest, Job, JobProgress, PayloadError,
-    Reject, RoomName, Shape, Table, Wake,
+    Reject, RoomName, Shape, StepRefusal, Table, Wake,
 };
 use serde::{Deserialize, Serialize};
 
@@ -110,7 +110,9 @@ impl Agendas<Lock, Method> for Locks {
     ) -> Vec<Agenda<Method>> {
         let mut agendas = Derived(self).agendas(lock, rooms, is_whole, since);
         if !lock.tour.is_empty() {
-            let step = |_: usize, failure: Option<&str>| if failure.is_some() { Method::Skip } else { Method::Inspect };
+            let step = |_: usize, refusal: Option<&StepRefusal>| {
+                if refusal.is_some() { Method::Skip } else { Method::Inspect }
+            };
             agendas[0].jobs.push(Job {
                 progress: JobProgress { id: "tour".into(), ..JobProgress::default() },
                 due_ms: Some(0),
