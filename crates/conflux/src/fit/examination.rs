@@ -36,7 +36,7 @@ pub(crate) fn sleeping_rows<C: Container>(all: &AllRooms<C>) -> impl Iterator<It
 pub(crate) fn examine<C: Container>(
     judge: &mut Judge<'_, C>,
     (all, converted): (&AllRooms<C>, &C::State),
-    rows: impl Iterator<Item = Result<Rows, RoomError>>,
+    mut rows: impl Iterator<Item = Result<Rows, RoomError>>,
     time_max: Duration,
 ) -> Result<Examined, Finding> {
     let conversion = judge.conversion;
@@ -47,14 +47,7 @@ pub(crate) fn examine<C: Container>(
     examined.changes.add(conversion, &awake);
     let mut values = UniqueValues::of_upgrade(conversion, all);
     on_copy::run(|| values.follow_awake(conversion, awake.state, converted))?;
-    for rows in rows {
-        let rows = match rows {
-            Ok(rows) => rows,
-            Err(error) => {
-                judge.note(Finding::UnreadableRooms(error.to_string()));
-                break;
-            }
-        };
+    while let Some(rows) = next_readable(judge, &mut rows) {
         examine_rows(conversion, all, &rows, &mut values, |change| {
             judge.add(change);
             examined.changes.add(conversion, change);
@@ -76,7 +69,7 @@ pub(crate) fn examine<C: Container>(
 pub(crate) fn examine_adopted<C: Container>(
     judge: &mut Judge<'_, C>,
     all: &AllRooms<C>,
-    rows: impl Iterator<Item = Result<Rows, RoomError>>,
+    mut rows: impl Iterator<Item = Result<Rows, RoomError>>,
 ) -> Result<(), Finding> {
     let conversion = judge.conversion;
     let state = &*all.state;
@@ -87,20 +80,27 @@ pub(crate) fn examine_adopted<C: Container>(
             return Ok(());
         }
         values.follow_awake(conversion, state, state)?;
-        for rows in rows {
-            let rows = match rows {
-                Ok(rows) => rows,
-                Err(error) => {
-                    judge.note(Finding::UnreadableRooms(error.to_string()));
-                    break;
-                }
-            };
+        while let Some(rows) = next_readable(judge, &mut rows) {
             for part in all.parts(&rows)? {
                 values.add_sleeping(conversion, None, &part.state)?;
             }
         }
         values.verdict()
     })
+}
+
+/// Returns the next sleeping rooms. If they cannot be read, it notifies `judge`, and returns `None`.
+fn next_readable<C: Container>(
+    judge: &mut Judge<'_, C>,
+    rows: &mut impl Iterator<Item = Result<Rows, RoomError>>,
+) -> Option<Rows> {
+    match rows.next()? {
+        Ok(rows) => Some(rows),
+        Err(error) => {
+            judge.note(Finding::UnreadableRooms(error.to_string()));
+            None
+        }
+    }
 }
 
 /// Converts some of the sleeping rooms of `all`, and gives the results to `values` and `see`. Blocks.
