@@ -305,7 +305,7 @@ impl<C: Container> Importer<C> {
             Rule::Repair { export_ms: source.time_ms, now_ms: self.last_run(room).time_ms, continued }
         };
         let rules = MergeRules { rule, scope: &source.scope, import_number: elapsed_ms };
-        schedule::merge(json, before.map(|it| &*it.json), rules).map(Some)
+        schedule::merge(json, before.map(|it| &*it.json), rules).map(Some).map_err(|error| error.to_string())
     }
 
     /// Refuses a state with too many bytes. A repair may shrink a full room without bringing it under the limit.

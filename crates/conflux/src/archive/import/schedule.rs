@@ -80,6 +80,24 @@ pub(super) struct WorkReport {
     pub(super) depends_on_moment: bool,
 }
 
+/// The reason why [`merge`] refuses a room.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ScheduleError {
+    #[error("`{SCHEDULE}` is wrong: {0}")]
+    Unreadable(#[from] serde_json::Error),
+    #[error("`{SCHEDULE}` is wrong: the effect {id:?} lacks `run` or `method`")]
+    IncompleteEffect { id: String },
+    #[error("`{SCHEDULE}` is wrong: a timer is an object")]
+    TimerIsNotAnObject,
+    #[error("`{SCHEDULE}` is wrong: `until` must be a number")]
+    DeadlineIsNotANumber,
+    #[error(
+        "it has a timer or a call that must run again, which is possible in a scope of at most {MARKED_NAMES_MAX} single \
+         rooms. This scope has {count}: export the rooms with `--prefix`, or in smaller groups"
+    )]
+    LargeScope { count: usize },
+}
+
 /// The result of [`merge`].
 pub(super) struct Merged {
     /// The room's new state, if it differs from the file's.
@@ -89,29 +107,25 @@ pub(super) struct Merged {
     pub(super) mutations: Vec<String>,
 }
 
-fn schedule_of(state: &str) -> Result<Schedule, String> {
+fn schedule_of(state: &str) -> Result<Schedule, ScheduleError> {
     let fields = plain_json::entries(state).unwrap_or_default();
     let Some((_, text)) = fields.iter().find(|(key, _)| key == SCHEDULE) else { return Ok(Schedule::default()) };
-    let value: Value = plain_json::from_str(text).map_err(wrong)?;
-    plain_json::from_value(value).map_err(wrong)
+    let value: Value = plain_json::from_str(text)?;
+    Ok(plain_json::from_value(value)?)
 }
 
-fn wrong(error: serde_json::Error) -> String {
-    format!("`{SCHEDULE}` is wrong: {error}")
-}
-
-fn timer_of(timer: &Value) -> Result<Timer, String> {
-    plain_json::from_value(timer.clone()).map_err(wrong)
+fn timer_of(timer: &Value) -> Result<Timer, ScheduleError> {
+    Ok(plain_json::from_value(timer.clone())?)
 }
 
 /// Applies `rules` to the state of a room in the file, given its `present` state.
-pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -> Result<Merged, String> {
+pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -> Result<Merged, ScheduleError> {
     let mut schedule = schedule_of(state)?;
     let original = serde_json::to_string(&schedule).expect("it was read from JSON");
     let present = present.map(schedule_of).transpose()?.unwrap_or_default();
     let mut work = WorkReport::default();
     if let Some((id, _)) = schedule.effects.iter().find(|(_, it)| !it["run"].is_string() || !it["method"].is_string()) {
-        return Err(format!("`{SCHEDULE}` is wrong: the effect {id:?} lacks `run` or `method`"));
+        return Err(ScheduleError::IncompleteEffect { id: id.clone() });
     }
     match rules.rule {
         Rule::Repair { export_ms, now_ms, .. } => {
@@ -170,14 +184,11 @@ fn repeat_mark(scope: &RoomScope, unrun: &[String], ms: u64) -> Value {
 }
 
 /// Refuses to repeat work in a scope that its marks cannot name. Such work would leave out rooms that need it.
-fn check_markable(scope: &RoomScope, schedule: &Schedule) -> Result<(), String> {
+fn check_markable(scope: &RoomScope, schedule: &Schedule) -> Result<(), ScheduleError> {
     let count = scope.rooms().count();
     let mut all_work = schedule.timers.values().chain(schedule.effects.values());
     if count > MARKED_NAMES_MAX && all_work.any(|work| work.get("repeat").is_some()) {
-        return Err(format!(
-            "it has a timer or a call that must run again, which is possible in a scope of at most {MARKED_NAMES_MAX} single \
-             rooms. This scope has {count}: export the rooms with `--prefix`, or in smaller groups"
-        ));
+        return Err(ScheduleError::LargeScope { count });
     }
     Ok(())
 }
@@ -188,7 +199,7 @@ fn repair_timers(
     present: &Schedule,
     mark_of: impl Fn(&String, u64) -> Option<Value>,
     work: &mut WorkReport,
-) -> Result<(), String> {
+) -> Result<(), ScheduleError> {
     for (id, timer) in &mut schedule.timers {
         let Some(mark) = mark_of(id, timer_of(timer)?.time) else { continue };
         if let Some(next) = present.timers.get(id) {
@@ -200,7 +211,7 @@ fn repair_timers(
             }
             timer.clone_from(next);
         } else {
-            let fields = timer.as_object_mut().ok_or_else(|| format!("`{SCHEDULE}` is wrong: a timer is an object"))?;
+            let fields = timer.as_object_mut().ok_or(ScheduleError::TimerIsNotAnObject)?;
             let overdue = about(Duration::from_millis(mark["ms"].as_u64().unwrap_or(0)));
             fields.insert("repeat".into(), mark);
             work.depends_on_moment = true;
@@ -254,10 +265,10 @@ fn merge_jobs(
     present: &Map<String, Value>,
     rule: Rule<'_>,
     work: &mut WorkReport,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, ScheduleError> {
     let mut mutations = Vec::new();
     for (id, exported) in std::mem::take(jobs) {
-        let job: StoredJob = plain_json::from_value(exported.clone()).map_err(wrong)?;
+        let job: StoredJob = plain_json::from_value(exported.clone())?;
         let name = format!("the job {id:?} of the mutation {}", job.mutation);
         if let Some(open) = present.get(&id) {
             if *open != exported {
@@ -289,9 +300,9 @@ fn merge_jobs(
     Ok(mutations)
 }
 
-fn shift_deadlines(schedule: &mut Schedule, shift_ms: i128) -> Result<(), String> {
+fn shift_deadlines(schedule: &mut Schedule, shift_ms: i128) -> Result<(), ScheduleError> {
     for until in schedule.effects.values_mut().filter_map(|effect| effect.get_mut("until")) {
-        let ms = until.as_f64().ok_or_else(|| format!("`{SCHEDULE}` is wrong: `until` must be a number"))?;
+        let ms = until.as_f64().ok_or(ScheduleError::DeadlineIsNotANumber)?;
         if shift_ms != 0 && ms > UNTIL_OF_REPEAT_MS {
             *until = u64::try_from((ms as i128).saturating_add(shift_ms)).unwrap_or(0).into();
         }
@@ -399,7 +410,7 @@ mod tests {
         let scope = &RoomScope::new([], (0..=MARKED_NAMES_MAX).map(|nth| nth.to_string().parse().unwrap()));
         let merge_timer =
             |time| merge(&state(&[("once", time)], &[]), None, MergeRules { rule: REPAIR, scope, import_number: 7 });
-        assert!(merge_timer(20).err().unwrap().contains("This scope has 257"));
+        assert!(merge_timer(20).err().unwrap().to_string().contains("This scope has 257"));
         assert!(merge_timer(200).is_ok());
     }
 
@@ -463,6 +474,6 @@ mod tests {
         assert_eq!(merged(&with_jobs(&[]), None, REPAIR).state.as_deref(), Some(r#"{"n":1}"#));
         let broken = with_jobs(&[("open", 1)]).replace(r#""rejected":0,"#, "");
         let rules = MergeRules { rule: REPAIR, scope: &RoomScope::new(["acme/".into()], []), import_number: 7 };
-        assert!(merge(&broken, None, rules).err().unwrap().contains("missing field `rejected`"));
+        assert!(merge(&broken, None, rules).err().unwrap().to_string().contains("missing field `rejected`"));
     }
 }

@@ -67,14 +67,25 @@ pub(crate) struct EachOptions {
     at: At,
 }
 
-fn conditions(text: &str) -> Result<Map<String, Value>, String> {
+/// The reason why the value of `--where` is refused.
+#[derive(Debug, thiserror::Error)]
+enum ConditionsError {
+    #[error("JSON readers lose the last digits of {}: quote it", shortened(.0, 60))]
+    LongNumber(String),
+    #[error(r#"the conditions must be a JSON object, as in '{{"plan": "free"}}'"#)]
+    NotAnObject,
+    #[error("a job takes only equalities: give {column:?} a string, a number, a boolean or null")]
+    NotAnEquality { column: String },
+}
+
+fn conditions(text: &str) -> Result<Map<String, Value>, ConditionsError> {
     if let Some(number) = too_long(text) {
-        return Err(format!("JSON readers lose the last digits of {}: quote it", shortened(number, 60)));
+        return Err(ConditionsError::LongNumber(number.to_owned()));
     }
-    let conditions: Map<String, Value> = conflux::plain_json::from_str(text)
-        .map_err(|_| r#"the conditions must be a JSON object, as in '{"plan": "free"}'"#.to_owned())?;
+    let conditions: Map<String, Value> =
+        conflux::plain_json::from_str(text).map_err(|_| ConditionsError::NotAnObject)?;
     if let Some((column, _)) = conditions.iter().find(|(_, value)| value.is_object() || value.is_array()) {
-        return Err(format!("a job takes only equalities: give {column:?} a string, a number, a boolean or null"));
+        return Err(ConditionsError::NotAnEquality { column: column.clone() });
     }
     Ok(conditions)
 }
