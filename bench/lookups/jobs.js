@@ -7,7 +7,12 @@ import { SOCKETS, startConflux } from './subjects.js'
 const FOLLOWERS = 5000
 const SELLER = 'seller/1'
 
-/** Returns rows with the figures of one cluster. @param {import('../launcher/options.js').Run} run @param {'awake' | 'asleep'} mode */
+/**
+ * Returns rows with the figures of one cluster.
+ *
+ * @param {import('../launcher/options.js').Run} run
+ * @param {'awake' | 'asleep'} mode
+ */
 export async function job({ conflux: program, rounds, scale }, mode) {
   const followers = Math.ceil(FOLLOWERS * scale)
   const awake = Math.ceil(followers / 5)

@@ -4,13 +4,25 @@ import { fail } from '../launcher/processes.js'
 /** The calls of the quiet room, per second. */
 const QUIET_RATE = 200
 
-/** Fails unless a result is the expected one. @param {string} what @param {unknown} actual @param {unknown} expected */
+/**
+ * Fails unless a result is the expected one.
+ *
+ * @param {string} what
+ * @param {unknown} actual
+ * @param {unknown} expected
+ */
 export function verify(what, actual, expected) {
   const [is, should] = [actual, expected].map((value) => JSON.stringify(value))
   if (is !== should) fail(`${what}: ${is} instead of ${should}`)
 }
 
-/** Runs `work` in each caller until `hasMore` is false. Returns the seconds. @param {number} callers @param {() => boolean} hasMore @param {(caller: number) => Promise<unknown>} work */
+/**
+ * Runs `work` in each caller until `hasMore` is false. Returns the seconds.
+ *
+ * @param {number} callers
+ * @param {() => boolean} hasMore
+ * @param {(caller: number) => Promise<unknown>} work
+ */
 export async function repeat(callers, hasMore, work) {
   const begun = performance.now()
   await Promise.all(
@@ -21,7 +33,13 @@ export async function repeat(callers, hasMore, work) {
   return (performance.now() - begun) / 1000
 }
 
-/** Runs `work` once for each number below `count`. @param {number} count @param {number} callers @param {(nth: number, caller: number) => Promise<unknown>} work */
+/**
+ * Runs `work` once for each number below `count`.
+ *
+ * @param {number} count
+ * @param {number} callers
+ * @param {(nth: number, caller: number) => Promise<unknown>} work
+ */
 export function forEach(count, callers, work) {
   let next = 0
   return repeat(
@@ -31,7 +49,11 @@ export function forEach(count, callers, work) {
   )
 }
 
-/** Returns a condition that holds for some time from now. @param {number} seconds */
+/**
+ * Returns a condition that holds for some time from now.
+ *
+ * @param {number} seconds
+ */
 export function during(seconds) {
   const deadline = performance.now() + seconds * 1000
   return () => performance.now() < deadline
@@ -41,7 +63,9 @@ export function during(seconds) {
  * Starts calls at a fixed rate until `ended` settles, and returns their milliseconds. A call does not wait for the earlier ones,
  * because a stall would then count only once.
  *
- * @param {number} rate @param {Promise<unknown>} ended @param {(nth: number) => Promise<unknown>} call
+ * @param {number} rate
+ * @param {Promise<unknown>} ended
+ * @param {(nth: number) => Promise<unknown>} call
  */
 export async function atRate(rate, ended, call) {
   /** @type {Promise<number>[]} */
@@ -58,7 +82,11 @@ export async function atRate(rate, ended, call) {
   return Promise.all(calls)
 }
 
-/** Opens a page at each node. Returns a function that times their calls in one room until `ended` settles. @param {import('./subjects.js').Conflux} conflux */
+/**
+ * Opens a page at each node. Returns a function that times their calls in one room until `ended` settles.
+ *
+ * @param {import('./subjects.js').Conflux} conflux
+ */
 export async function openQuietRoom({ cluster }) {
   const clients = await Promise.all(cluster.nodes.map((node) => cluster.signIn(node)))
   const room = 'counter/quiet'

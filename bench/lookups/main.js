@@ -17,7 +17,12 @@ const { quietRoom, signUps, startUsers } = await import('./signups.js')
 
 const report = (/** @type {string} */ step) => console.log(`${step}, after ${Math.round(process.uptime())} s`)
 
-/** Runs a section if it is chosen, and prints its rows at once, so that a later failure loses none. @param {typeof chosen[0]} section @param {() => Promise<string[][]>} measure */
+/**
+ * Runs a section if it is chosen, and prints its rows at once, so that a later failure loses none.
+ *
+ * @param {typeof chosen[0]} section
+ * @param {() => Promise<string[][]>} measure
+ */
 async function rowsOf(section, measure) {
   if (!chosen.includes(section)) return []
   report(section)

@@ -6,7 +6,11 @@ import { QUOTA } from './app.js'
 
 const SERIALIZATION_FAILURE = '40001'
 
-/** Each has the room and the call's arguments as its parameters, and changes no row if it refuses. @type {Record<string, string>} */
+/**
+ * Each has the room and the call's arguments as its parameters, and changes no row if it refuses.
+ *
+ * @type {Record<string, string>}
+ */
 const STATEMENTS = {
   signUp: 'insert into profiles values ($1, $2) on conflict (handle) do nothing',
   take: `insert into seats select $1::text, $2::text where (select count(*) from seats where event = $2) < ${QUOTA}`,
@@ -17,7 +21,11 @@ const [port, databasePort] = process.argv.slice(2).map(Number)
 let pool = new pg.Pool()
 let retries = 0
 
-/** Replaces the pool, and opens all its connections. @param {{ connections: number, isolation: string }} settings */
+/**
+ * Replaces the pool, and opens all its connections.
+ *
+ * @param {{ connections: number, isolation: string }} settings
+ */
 async function configure({ connections, isolation }) {
   await pool.end()
   pool = new pg.Pool({
@@ -34,7 +42,12 @@ async function configure({ connections, isolation }) {
   return true
 }
 
-/** Returns whether the statement has changed a row. @param {string} name @param {unknown[]} values */
+/**
+ * Returns whether the statement has changed a row.
+ *
+ * @param {string} name
+ * @param {unknown[]} values
+ */
 async function run(name, values) {
   // `pool.query` would close its connection after each conflict.
   const client = await pool.connect()
@@ -50,7 +63,10 @@ async function run(name, values) {
   }
 }
 
-/** @param {string} name @param {any} params */
+/**
+ * @param {string} name
+ * @param {any} params
+ */
 function answer(name, params) {
   if (name === 'configure') return configure(params)
   if (name === 'retries') return retries

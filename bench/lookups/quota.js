@@ -9,9 +9,17 @@ import { SOCKETS, startPeer } from './subjects.js'
 
 const TURN_SECONDS = 3
 
-/** Returns a function that measures the seats that are taken per second. @param {Subject} subject */
+/**
+ * Returns a function that measures the seats that are taken per second.
+ *
+ * @param {Subject} subject
+ */
 export function seatsOf(subject) {
-  /** The seats whose `take` has been answered, and whose `release` has not been sent. @type {string[]} */
+  /**
+   * The seats whose `take` has been answered, and whose `release` has not been sent.
+   *
+   * @type {string[]}
+   */
   const held = []
   const free = Array.from({ length: QUOTA + SOCKETS }, (_, nth) => `seat/${nth}`)
 
@@ -53,7 +61,12 @@ export function seatsOf(subject) {
   }
 }
 
-/** Returns rows that compare conflux with PostgreSQL. @param {import('../launcher/options.js').Run} run @param {Subject} conflux */
+/**
+ * Returns rows that compare conflux with PostgreSQL.
+ *
+ * @param {import('../launcher/options.js').Run} run
+ * @param {Subject} conflux
+ */
 export async function quota({ rounds, scale }, conflux) {
   const peer = await startPeer([
     ['create table seats (room text primary key, event text)'],

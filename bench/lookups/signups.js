@@ -28,23 +28,48 @@ const STEADY_RATE = 1000
 
 const execute = promisify(execFile)
 
-/** Scatters the users' numbers, so that each new user lands at a random place of the indexes. No two numbers share a key. @param {number} nth */
+/**
+ * Scatters the users' numbers, so that each new user lands at a random place of the indexes. No two numbers share a key.
+ *
+ * @param {number} nth
+ */
 const keyOf = (nth) => (Math.imul(nth, 0x9e3779b1) >>> 0).toString(16).padStart(8, '0')
 
-/** Returns the keys of the first users, which are also their handles. Sorted keys fill an index fastest. @param {number} size */
+/**
+ * Returns the keys of the first users, which are also their handles. Sorted keys fill an index fastest.
+ *
+ * @param {number} size
+ */
 const firstKeys = (size) => Array.from({ length: size }, (_, nth) => keyOf(nth)).toSorted()
 
-/** Signs up further users, and checks the answers. @param {Subject} subject @param {number} size the number of users that it has */
+/**
+ * Signs up further users, and checks the answers.
+ *
+ * @param {Subject} subject
+ * @param {number} size the number of users that it has
+ */
 export function usersOf(subject, size) {
   let next = size
   let withoutHandle = 0
-  /** The number of accepted sign-ups for each new handle. @type {Map<string, number>} */
+  /**
+   * The number of accepted sign-ups for each new handle.
+   *
+   * @type {Map<string, number>}
+   */
   const winners = new Map()
 
-  /** @param {number} caller @param {string | null} handle */
+  /**
+   * @param {number} caller
+   * @param {string | null} handle
+   */
   const signUp = (caller, handle) => subject.call(caller, `user/${keyOf(next++)}`, 'signUp', [handle])
 
-  /** Asks for the handle of the user with this number, which may be the caller's own. @param {number} caller @param {number} owner */
+  /**
+   * Asks for the handle of the user with this number, which may be the caller's own.
+   *
+   * @param {number} caller
+   * @param {number} owner
+   */
   async function claim(caller, owner = next) {
     const handle = keyOf(owner)
     const isAccepted = await signUp(caller, handle)
@@ -60,7 +85,12 @@ export function usersOf(subject, size) {
       withoutHandle += 1
     },
 
-    /** Returns the sign-ups per second: until the last answer, and until all tables have them. @param {number} callers @param {number} seconds */
+    /**
+     * Returns the sign-ups per second: until the last answer, and until all tables have them.
+     *
+     * @param {number} callers
+     * @param {number} seconds
+     */
     async measure(callers, seconds) {
       const first = next
       const begun = performance.now()
@@ -84,10 +114,16 @@ export function usersOf(subject, size) {
   }
 }
 
-/** @param {string} from @param {string} to */
+/**
+ * @param {string} from
+ * @param {string} to
+ */
 const copyNodes = (from, to) => execute('cp', ['-r', ...idsOf(CLUSTER).map((id) => join(from, id)), to])
 
-/** @param {import('./subjects.js').Conflux} conflux @param {number} size */
+/**
+ * @param {import('./subjects.js').Conflux} conflux
+ * @param {number} size
+ */
 async function fill(conflux, size) {
   const keys = firstKeys(size)
   const begun = performance.now()
@@ -105,7 +141,14 @@ async function fill(conflux, size) {
   for (const node of conflux.cluster.nodes) await conflux.cluster.ask('/snapshot', {}, node)
 }
 
-/** Starts a cluster with `size` users. @param {Run} run @param {number} size @param {string} [filled] keeps its data for later runs @returns {Promise<OwnUsers>} */
+/**
+ * Starts a cluster with `size` users.
+ *
+ * @param {Run} run
+ * @param {number} size
+ * @param {string} [filled] keeps its data for later runs
+ * @returns {Promise<OwnUsers>}
+ */
 export async function startUsers({ conflux: program }, size, filled) {
   const awake = Math.min(AWAKE, Math.ceil(size / 10))
   const start = () =>
@@ -135,7 +178,13 @@ export async function startUsers({ conflux: program }, size, filled) {
   return { ...usersOf(conflux, size), subject: conflux }
 }
 
-/** Returns rows that compare conflux with PostgreSQL. @param {Run} run @param {Users} own @param {number} size */
+/**
+ * Returns rows that compare conflux with PostgreSQL.
+ *
+ * @param {Run} run
+ * @param {Users} own
+ * @param {number} size
+ */
 export async function signUps({ rounds, scale }, own, size) {
   const peer = await startPeer([
     ['create table profiles (room text primary key, handle text unique)'],
@@ -171,7 +220,12 @@ export async function signUps({ rounds, scale }, own, size) {
   return rows
 }
 
-/** Returns rows that compare a quiet room beside sign-ups with and without lookups. @param {Run} run @param {OwnUsers} users */
+/**
+ * Returns rows that compare a quiet room beside sign-ups with and without lookups.
+ *
+ * @param {Run} run
+ * @param {OwnUsers} users
+ */
 export async function quietRoom({ rounds, scale }, users) {
   const { subject: conflux } = users
   const quiet = await openQuietRoom(conflux)

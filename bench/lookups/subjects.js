@@ -25,7 +25,11 @@ const CALL_TIMEOUT_MS = 120_000
 /** @param {string} cluster */
 export const idsOf = (cluster) => ['a', 'b', 'c'].map((id) => `${cluster}-${id}`)
 
-/** Returns whether a node's tables are current. An operator's statement waits for that, but only for 30 s. @param {{ http: string }} node */
+/**
+ * Returns whether a node's tables are current. An operator's statement waits for that, but only for 30 s.
+ *
+ * @param {{ http: string }} node
+ */
 async function hasAllCalls({ http }) {
   const body = JSON.stringify({ sql: 'select 1 from profiles limit 1' })
   const headers = { 'content-type': 'application/json' }
@@ -34,7 +38,11 @@ async function hasAllCalls({ http }) {
   return response.ok
 }
 
-/** @param {string} conflux the program @param {string} name the prefix of the nodes' ids @param {string[]} flags */
+/**
+ * @param {string} conflux the program
+ * @param {string} name the prefix of the nodes' ids
+ * @param {string[]} flags
+ */
 export async function startConflux(conflux, name, flags) {
   const script = new URL('app.js', import.meta.url)
   const cluster = await startCluster({ subject: 'script', conflux, server: '' }, script, flags, idsOf(name))
@@ -47,7 +55,11 @@ export async function startConflux(conflux, name, flags) {
       (/** @type {any} */ error) => (error.code === 'rejected' ? false : fail(error)),
     )
 
-  /** Ends the nodes, and leaves their data. @param {NodeJS.Signals} signal */
+  /**
+   * Ends the nodes, and leaves their data.
+   *
+   * @param {NodeJS.Signals} signal
+   */
   async function end(signal = 'SIGKILL') {
     for (const client of clients) client.close()
     await Promise.all(cluster.nodes.map(({ pid }) => stop(pid, signal)))
@@ -63,7 +75,11 @@ export async function startConflux(conflux, name, flags) {
   }
 }
 
-/** Starts PostgreSQL with these statements. Each later commit waits until the standby has synced it. @param {[sql: string, values?: unknown[]][]} setup */
+/**
+ * Starts PostgreSQL with these statements. Each later commit waits until the standby has synced it.
+ *
+ * @param {[sql: string, values?: unknown[]][]} setup
+ */
 export async function startPeer(setup) {
   const primary = await startPostgres()
   const { database } = primary
@@ -79,10 +95,20 @@ export async function startPeer(setup) {
   /** @type {Subject['number']} */
   const number = async (text) => Number((await database.query({ text, rowMode: 'array' })).rows[0][0])
 
-  /** Replaces the server's pool. @param {string} isolation @param {number} connections */
+  /**
+   * Replaces the server's pool.
+   *
+   * @param {string} isolation
+   * @param {number} connections
+   */
   const configure = (isolation, connections) => users[0].query('', 'configure', { connections, isolation })
 
-  /** Tries each size of the pool, and returns the fastest, which stays in use. @param {string} isolation @param {() => Promise<number>} measure returns a rate */
+  /**
+   * Tries each size of the pool, and returns the fastest, which stays in use.
+   *
+   * @param {string} isolation
+   * @param {() => Promise<number>} measure returns a rate
+   */
   async function choosePool(isolation, measure) {
     const rates = []
     for (const connections of POOLS) {
@@ -114,7 +140,11 @@ export async function startPeer(setup) {
     settle: () => until('the standby', async () => (await number(replayed)) === 1),
     configure,
     choosePool,
-    /** Returns the number of statements that were repeated after a conflict. @returns {Promise<number>} */
+    /**
+     * Returns the number of statements that were repeated after a conflict.
+     *
+     * @returns {Promise<number>}
+     */
     retries: () => users[0].query('', 'retries', {}),
     end,
   }
