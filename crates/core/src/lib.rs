@@ -187,6 +187,8 @@ pub use state::all_rooms::RoomPage;
 pub use state::changes::DecidedCall;
 pub use state::history::{History, Owed};
 pub use state::outcome::Outcome;
+#[doc(hidden)]
+pub use state::request_ids::stored_request_id;
 pub use state::rows::RoomError;
 pub use state::session::{Corrupt, Found, Session, Sessions};
 pub use state::snapshot::{Origins, RestoreError};

@@ -52,7 +52,7 @@ mod tests {
         let index = Index(3);
         let errors: [PerformError<Reject>; 8] = [
             PerformError::Rejected { rejection: Arc::new("no".into()), index },
-            PerformError::Failed { failure: Arc::new(Failure { message: "no".into(), at: None }), index },
+            PerformError::Failed { failure: Arc::new(Failure { message: "no".into(), at: None }), index, id: None },
             PerformError::NeverProposed { reason: "no leader".into() },
             PerformError::Unknown { request_id: request_id.clone() },
             PerformError::NotVisible { request_id: request_id.clone(), index },

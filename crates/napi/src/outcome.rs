@@ -30,7 +30,12 @@ pub(crate) fn write(answers: &mut String, call: u32, performed: &Performed<JsCon
             let _ = write!(more, ",\"index\":{index}");
             ("rejected", rejection.message.clone())
         }
-        PerformError::Failed { failure, .. } => ("failed", conflux::reason::shown(failure).to_string()),
+        PerformError::Failed { failure, id, .. } => {
+            if let Some(id) = id {
+                let _ = write!(more, ",\"id\":\"{id}\"");
+            }
+            ("failed", conflux::reason::shown(failure).to_string())
+        }
         PerformError::NeverProposed { reason } => ("never_proposed", format!("it was not performed: {reason}")),
         PerformError::Unknown { request_id } => {
             let _ = write!(more, ",\"requestId\":{}", quoted(&request_id.to_string()));

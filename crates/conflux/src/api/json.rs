@@ -28,7 +28,7 @@ use crate::archive::restore_point::RestorePoint;
 use crate::archive::room_export::RoomExport;
 use crate::base::activity::Activity;
 use crate::base::clock::WallClock;
-use crate::base::failures::{FailureList, FailureQuery};
+use crate::base::failures::{FailureId, FailureList, FailureQuery};
 use crate::calls::cluster_time::ClusterTime;
 use crate::node::clocks::TimeReset;
 use crate::node::export::{CompactError, Compacted, TakeError};
@@ -79,8 +79,8 @@ pub enum JsonOutcome {
         /// The rejection as JSON.
         rejection: Value,
     },
-    /// The method or reducer failed.
-    Failed(Failure),
+    /// The method or reducer failed. The id is that of [`PerformError::Failed`](crate::PerformError::Failed).
+    Failed(Failure, Option<FailureId>),
     /// The call did not take effect and never will.
     NeverProposed(SkipReason),
     /// The call may or may not take effect. Query its outcome by the request id.

@@ -58,7 +58,9 @@ impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError
             Err(PerformError::Rejected { rejection, index }) => {
                 JsonOutcome::Rejected { index, message: rejection.to_string(), rejection: json(&*rejection) }
             }
-            Err(PerformError::Failed { failure, .. }) => JsonOutcome::Failed(conflux_core::reason::shown(&failure)),
+            Err(PerformError::Failed { failure, id, .. }) => {
+                JsonOutcome::Failed(conflux_core::reason::shown(&failure), id)
+            }
             Err(PerformError::NeverProposed { reason }) => JsonOutcome::NeverProposed(SkipReason::Other(reason)),
             Err(PerformError::Unknown { request_id }) => JsonOutcome::Unknown { request_id: request_id.to_string() },
             Err(PerformError::NotVisible { request_id, index }) => {

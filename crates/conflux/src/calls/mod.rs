@@ -2,6 +2,7 @@
 
 pub(crate) mod call_queue;
 pub(crate) mod cluster_time;
+pub(crate) mod failure_id;
 pub(crate) mod held;
 pub(crate) mod outcome;
 pub(crate) mod pace;

@@ -7,6 +7,7 @@ use conflux_core::{
     CallNumber, ChosenId, Container, Failure, Incarnation, Index, Outcome, RequestId, SessionId, SharedAction, Verdict,
 };
 
+use crate::base::failures::FailureId;
 use crate::skip_reason::SkipReason;
 
 /// A method call that succeeded: it is committed, durable, and visible on this node.
@@ -43,6 +44,9 @@ pub enum PerformError<R: fmt::Debug + fmt::Display> {
         failure: Arc<Failure>,
         /// The index of the state that the method ran on.
         index: Index,
+        /// The id of the leader's [report](crate::failures). It is `None` for a call that names no method which its caller may
+        /// call, and in the result of [`Node::outcome`](crate::Node::outcome).
+        id: Option<FailureId>,
     },
     /// The call did not take effect and never will.
     #[error("never proposed: {reason}")]
@@ -92,7 +96,9 @@ impl<R: fmt::Debug + fmt::Display> Clone for PerformError<R> {
             PerformError::Rejected { rejection, index } => {
                 PerformError::Rejected { rejection: rejection.clone(), index: *index }
             }
-            PerformError::Failed { failure, index } => PerformError::Failed { failure: failure.clone(), index: *index },
+            PerformError::Failed { failure, index, id } => {
+                PerformError::Failed { failure: failure.clone(), index: *index, id: *id }
+            }
             PerformError::NeverProposed { reason } => PerformError::NeverProposed { reason: reason.clone() },
             PerformError::Unknown { request_id } => PerformError::Unknown { request_id: request_id.clone() },
             PerformError::NotVisible { request_id, index } => {
@@ -176,7 +182,7 @@ pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce(
         Outcome::Committed { index, action } => Ok(Done { index, action: Some(action) }),
         Outcome::Nothing { index } => Ok(Done { index, action: None }),
         Outcome::Rejected { index, rejection } => Err(PerformError::Rejected { rejection, index }),
-        Outcome::Failed { index, failure } => Err(PerformError::Failed { failure, index }),
+        Outcome::Failed { index, failure } => Err(PerformError::Failed { failure, index, id: None }),
         Outcome::Void => Err(PerformError::NeverProposed {
             reason: "it was abandoned, or the leader could not take it: see `conflux status`".into(),
         }),

@@ -7,13 +7,14 @@ use std::time::Duration;
 use conflux_core::container::ACTION_BYTES_MAX;
 use conflux_core::{
     CallNumber, ChosenId, Container, Found, Index, Outcome, PayloadError, RequestId, SessionId, Sessions, Store,
-    UserCall,
+    UserCall, stored_request_id,
 };
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::Span;
 
 use crate::calls::cluster_time::ClusterTime;
+use crate::calls::failure_id::{failure_id, is_reported};
 use crate::calls::held::{Group, HeldCalls, Turn};
 use crate::calls::outcome::{
     Answers, CallAnswer, NotRun, Numbers, PerformError, Performed, Prediction, answer, request_id,
@@ -353,7 +354,7 @@ impl<C: Container> Window<C> {
             }
             return None;
         };
-        let call_answer = match (outcome, &pending.chosen) {
+        let mut call_answer = match (outcome, &pending.chosen) {
             (outcome, _) if outcome.is_forgotten() && !self.is_reconciling => Err(NotRun::Forgotten(None)),
             // The caller is still waiting, so the void came from the leader and this try had no effect. The result of
             // any earlier try is known, unless the id may have been forgotten.
@@ -367,6 +368,12 @@ impl<C: Container> Window<C> {
             (Outcome::Void, None) if let Some(skip) = skip => Err(NotRun::Skipped(skip)),
             (outcome, chosen) => Ok(answer(outcome, || request_id(&self.session, number, chosen.as_deref()))),
         };
+        if let Ok(Err(PerformError::Failed { failure, id, .. })) = &mut call_answer
+            && is_reported(failure)
+        {
+            let stored = pending.chosen.as_ref().map(|chosen| stored_request_id(&chosen.id, pending.user.as_deref()));
+            *id = Some(failure_id(&self.session, number, stored.as_deref()));
+        }
         trace::answered(pending.span, self.answers.count::<C>(&call_answer));
         Some((sender, call_answer))
     }

@@ -6,8 +6,9 @@ use tokio::time::Instant;
 
 /// The limits that a page's work counts against. The default methods impose none.
 pub trait Account: Send + Sync {
-    /// Is called when a call has failed, `took` after it was queued. The reason is for the operator.
-    fn charge_failure(&self, why: &str, took: Duration) {
+    /// Is called when a call has failed, `took` after it was queued. The reason is for the node's log. It is `None` if the leader
+    /// has reported the failure.
+    fn charge_failure(&self, why: Option<&str>, took: Duration) {
         let _ = (why, took);
     }
 

@@ -6,6 +6,7 @@ use conflux_core::{CallError, Failure, ViewError};
 use serde_json::{Value, json};
 
 use crate::api::json::JsonOutcome;
+use crate::base::failures::FailureId;
 use crate::skip_reason::SkipReason;
 
 pub(super) const CONFLICT: &str = "the page used one number for two calls";
@@ -41,6 +42,14 @@ pub(super) fn explained(mut fields: Value, reason: Option<Reason>, revealed: Opt
     if let Some(Failure { message, at }) = revealed {
         fields["message"] = json!(message);
         fields["at"] = json!(at);
+    }
+    fields
+}
+
+/// Adds the id of a call's failure to `fields`, if it has one.
+pub(super) fn with_failure_id(mut fields: Value, id: Option<FailureId>) -> Value {
+    if let Some(id) = id {
+        fields["id"] = json!(id);
     }
     fields
 }
@@ -135,13 +144,19 @@ pub(super) fn answer_of(number: u64, mut outcome: JsonOutcome, audience: Audienc
             with_rejection(json!({"outcome": "rejected"}), message, &rejection)
         }
         JsonOutcome::Conflict { .. } if !is_operator => return answer(number, "failed"),
-        JsonOutcome::Failed(failure) => match audience {
-            Audience::Operator => explained(json!({"outcome": "failed"}), None, Some(&failure)),
-            Audience::User { reveals_errors, misplaced } => {
-                let reason = misplaced.or_else(|| Reason::of_logged(&failure.message));
-                explained(json!({"outcome": "failed"}), reason, reveals_errors.then_some(&failure))
+        JsonOutcome::Failed(failure, id) => {
+            let fields = json!({"outcome": "failed"});
+            match audience {
+                Audience::Operator => explained(with_failure_id(fields, id), None, Some(&failure)),
+                Audience::User { reveals_errors, misplaced: Some(reason) } => {
+                    explained(fields, Some(reason), reveals_errors.then_some(&failure))
+                }
+                Audience::User { reveals_errors, misplaced: None } => {
+                    let reason = Reason::of_logged(&failure.message);
+                    explained(with_failure_id(fields, id), reason, reveals_errors.then_some(&failure))
+                }
             }
-        },
+        }
         JsonOutcome::Conflict { .. } => json!({"outcome": "failed", "code": "conflict", "message": CONFLICT}),
         JsonOutcome::Forgotten => return answer(number, "unknown"),
         JsonOutcome::NeverProposed(SkipReason::Deadline { .. } | SkipReason::Other(_)) => {

@@ -381,7 +381,7 @@ impl Page {
             }
             Err(error) => {
                 self.link.lock().open_calls.remove(&(series, number));
-                self.link.account.charge_failure(&error.to_string(), Duration::ZERO);
+                self.link.account.charge_failure(Some(&error.to_string()), Duration::ZERO);
                 let has_no_kind = room_kind::is_unknown(&self.node.kinds(), room.as_ref());
                 // An earlier copy may have taken effect before an upgrade removed the method.
                 refuse(invalid_call(number, again, &error, has_no_kind, audience))

@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::api::json::{JsonNode, JsonOutcome, JsonPerform};
+use crate::base::failures::FailureId;
 use crate::pages::account::Account;
-use crate::pages::answer::{explained, misplacement, refusal, with_rejection};
+use crate::pages::answer::{explained, misplacement, refusal, with_failure_id, with_rejection};
 use crate::pages::tab::Query;
 use crate::skip_reason::SkipReason;
 
@@ -70,16 +71,19 @@ impl SingleRequest {
         let SingleRequest { caller, room, name, args } = self;
         let has_rooms = node.users().ok_or(SingleError::Unavailable)?.has_rooms();
         let misplaced = misplacement(room.is_some(), has_rooms);
-        let failed = |reason: Option<Reason>, failure: Failure, took: Duration| {
-            account.charge_failure(&failure.to_string(), took);
+        let failed = |reason: Option<Reason>, failure: Failure, id: Option<FailureId>, took: Duration| {
+            let unreported = id.is_none().then(|| failure.to_string());
+            account.charge_failure(unreported.as_deref(), took);
+            // The answer to a misplaced call must not depend on its method.
+            let fields = with_failure_id(json!({"code": "failed"}), if misplaced.is_some() { None } else { id });
             let revealed = account.reveals_errors().then_some(&failure);
-            SingleError::Failed(explained(json!({"code": "failed"}), misplaced.or(reason), revealed))
+            SingleError::Failed(explained(fields, misplaced.or(reason), revealed))
         };
         let invalid = |message: String| {
             // Wrong arguments have the same reason, because only a method that exists can have them.
             let has_no_kind = room_kind::is_unknown(&node.kinds(), room.as_ref());
             let reason = if has_no_kind { Reason::UnknownKind } else { Reason::UnknownMethod };
-            failed(Some(reason), Failure { message, at: None }, Duration::ZERO)
+            failed(Some(reason), Failure { message, at: None }, None, Duration::ZERO)
         };
 
         let scoped = match &room {
@@ -99,9 +103,11 @@ impl SingleRequest {
             JsonOutcome::Rejected { message, rejection, .. } => {
                 SingleError::Rejected(with_rejection(json!({"code": "rejected"}), message, &rejection))
             }
-            JsonOutcome::Failed(failure) => failed(Reason::of_logged(&failure.message), failure, queued.elapsed()),
+            JsonOutcome::Failed(failure, id) => {
+                failed(Reason::of_logged(&failure.message), failure, id, queued.elapsed())
+            }
             JsonOutcome::Conflict { .. } => {
-                account.charge_failure("one request id was used for two calls", Duration::ZERO);
+                account.charge_failure(Some("one request id was used for two calls"), Duration::ZERO);
                 SingleError::Conflict
             }
             JsonOutcome::Forgotten => SingleError::Forgotten,

@@ -175,8 +175,9 @@ impl PageLink {
     ) -> String {
         self.lock().open_calls.remove(&(series, number));
         match &outcome {
-            JsonOutcome::Failed(failure) => self.account.charge_failure(&failure.to_string(), took),
-            JsonOutcome::Conflict { .. } => self.account.charge_failure(CONFLICT, Duration::ZERO),
+            JsonOutcome::Failed(_, Some(_)) => self.account.charge_failure(None, took),
+            JsonOutcome::Failed(failure, None) => self.account.charge_failure(Some(&failure.to_string()), took),
+            JsonOutcome::Conflict { .. } => self.account.charge_failure(Some(CONFLICT), Duration::ZERO),
             _ => {}
         }
         let text = match outcome {

@@ -7,6 +7,8 @@ use conflux_core::Index;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::base::failures::FailureId;
+
 /// How far back a node's history reaches.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -99,7 +101,7 @@ pub struct LoggedCall {
     pub parts: Option<Value>,
     /// The party that made the call, if it is known.
     pub source: Option<CallSource>,
-    /// The name of the method; `None` if the leader did not have the audit option.
+    /// The name of the method; `None` if the call has succeeded, and the leader did not have the audit option.
     pub method: Option<String>,
     /// The arguments; `None` if they were not recorded, were too large to record, or are hidden from the reader.
     pub args: Option<Vec<Value>>,
@@ -114,6 +116,9 @@ pub struct LoggedCall {
     /// The lines that a JavaScript container logged meanwhile, under the same conditions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub console: Vec<String>,
+    /// The id of the call's failure, as its caller and its [report](crate::failures) have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure_id: Option<FailureId>,
     /// The result.
     #[serde(flatten)]
     pub result: CallResult,

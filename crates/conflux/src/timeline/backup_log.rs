@@ -140,15 +140,23 @@ fn entries<C: Container>(batch: &Batch<C>, rejected: bool) -> Vec<LoggedCall> {
     let mut index = header.base;
     let mut entries = Vec::new();
     for (position, record) in batch.records.iter().enumerate() {
-        let Record::Call { number, audit, verdict, .. } = record else { continue };
+        let Record::Call { number, chosen, audit, verdict, .. } = record else { continue };
         index = index.plus(matches!(verdict, Verdict::Action(_)).into());
         let is_wanted = match verdict {
             Verdict::Action(_) => !rejected,
             Verdict::Nothing | Verdict::Repeated => false,
             Verdict::Rejected(_) | Verdict::Failed(_) | Verdict::Conflict => rejected,
         };
-        let call =
-            DecidedCall { position, index, session: &session, number: *number, audit: audit.as_deref(), verdict };
+        let request_id = chosen.as_ref().map(|chosen| &*chosen.id);
+        let call = DecidedCall {
+            position,
+            index,
+            session: &session,
+            number: *number,
+            request_id,
+            audit: audit.as_deref(),
+            verdict,
+        };
         if is_wanted && let Some(logged) = describe(header, &call) {
             entries.extend(by_room(logged).into_iter().filter(|entry| !is_without_change(entry)));
         }

@@ -8,7 +8,9 @@ use conflux_core::{Container, DecidedCall, Failure, Header, Index, Payload, Room
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use crate::base::failures::FailureId;
 use crate::base::json::json;
+use crate::calls::failure_id::{failure_id, is_reported};
 use crate::disk::history::segment::{BatchKey, HistoryPoint};
 use crate::node::handle::OWN_SESSION;
 use crate::replica::rooms::{changes_room, is_transition};
@@ -105,6 +107,7 @@ pub(super) fn entry(header: &Header, position: usize, index: Index, node: &str, 
         claims: None,
         duration_us: None,
         console: Vec::new(),
+        failure_id: None,
         result,
     }
 }
@@ -114,6 +117,16 @@ fn room_in(payload: &impl Payload) -> Option<RoomName> {
     let mut bytes = Vec::new();
     payload.encode(&mut bytes).ok()?;
     RoomName::of_encoded(&bytes)
+}
+
+/// Returns the id that a failure of the call has. A backup does not name the sessions, so only a request id gives one there.
+fn failure_id_of<C: Container>(call: &DecidedCall<'_, C>) -> Option<FailureId> {
+    let is_known = call.request_id.is_some() || !call.session.node.is_empty();
+    is_known.then(|| failure_id(call.session, call.number, call.request_id))
+}
+
+fn is_of_leader<C: Container>(call: &DecidedCall<'_, C>) -> bool {
+    call.session.number & OWN_SESSION != 0
 }
 
 /// Describes a call. Returns `None` for a retry.
@@ -153,8 +166,13 @@ pub(super) fn describe<C: Container>(header: &Header, call: &DecidedCall<'_, C>)
             }
         }
     }
-    if call.session.number & OWN_SESSION != 0 {
+    if is_of_leader(call) {
         logged.source = Some(CallSource::Leader);
+    }
+    if let Verdict::Failed(failure) = call.verdict
+        && (is_of_leader(call) || is_reported(failure))
+    {
+        logged.failure_id = failure_id_of(call);
     }
     Some(LoggedCall { room: room.map(|room| room.to_string()), ..logged })
 }
@@ -240,6 +258,7 @@ impl<'a> Selection<'a> {
         let values = [call.result.action.as_ref(), call.result.rejection.as_ref(), call.claims.as_ref()];
         let values = values.into_iter().flatten().chain(call.args.iter().flatten()).map(Value::to_string);
         let texts = [&call.method, &call.caller, &call.room, &call.result.reason].into_iter().flatten().cloned();
+        let texts = texts.chain(call.failure_id.map(|id| id.to_string()));
         let text = values.chain(texts).fold(call.node.clone(), |all, part| all + "\n" + &part);
         if self.search.as_ref().is_none_or(|forms| {
             let text = text.to_lowercase();
@@ -269,6 +288,7 @@ impl<C: Container> Past<C> {
         let index_max = query.index.unwrap_or(Index(u64::MAX));
         let begun = Instant::now();
         let mut selection = Selection::new(query);
+        let sought: Option<FailureId> = query.search.as_deref().and_then(|text| text.parse().ok());
         let whole = (low, high);
         let mut more = false;
         let mut key = if query.oldest { low.0 } else { high.0 };
@@ -302,7 +322,15 @@ impl<C: Container> Past<C> {
                             self.core.node.activity.notes(changes.batch().header.id, position).unwrap_or_default();
                         let duration_us = notes.took.map(|took| took.as_micros() as u64);
                         let logged = describe(&changes.batch().header, call);
-                        let logged = logged.map(|it| LoggedCall { duration_us, console: notes.lines, ..it });
+                        let mut logged = logged.map(|it| LoggedCall { duration_us, console: notes.lines, ..it });
+                        // The log has a failed timer or step as the action that postpones it. Only its id shows the failure.
+                        if let Some(logged) = &mut logged
+                            && sought.is_some()
+                            && is_of_leader(call)
+                            && failure_id_of(call) == sought
+                        {
+                            logged.failure_id = sought;
+                        }
                         match &query.room {
                             Some(room) => logged.map(|it| narrow(room, it)),
                             None => logged,

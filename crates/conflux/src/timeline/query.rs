@@ -12,13 +12,13 @@ use crate::timeline::answer::TimelineError;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct LogQuery {
-    /// Only calls of this method. Needs the audit option.
+    /// Only calls of this method. A method's successful calls need the audit option.
     pub method: Option<String>,
-    /// Only calls by this user. Needs the audit option.
+    /// Only calls by this user. Successful calls need the audit option.
     pub caller: Option<String>,
     /// Only calls by users whose ids begin with this text. A call without a user counts as one by `operator` or `leader`.
     pub caller_prefix: Option<String>,
-    /// Only calls in this room. A call without an action has a room only with the audit option.
+    /// Only calls in this room. A successful call without an action has a room only with the audit option.
     pub room: Option<String>,
     /// Only calls that were rejected or failed.
     pub rejected: bool,

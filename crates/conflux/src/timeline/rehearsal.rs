@@ -121,7 +121,12 @@ impl RehearsedCalls {
     fn run<C: Container>(&mut self, past: &mut Past<C>, store: &Store<C>, new: &C) -> Result<(), RehearsalError> {
         let conversion = store.conversion_to(new);
         let batches = recent_batches(past, store)?;
-        let has_audit = |changes: &Changes<C>| changes.calls().any(|call| call.audit.is_some());
+        // A refused call has a record even without the audit option.
+        let has_audit = |changes: &Changes<C>| {
+            changes
+                .calls()
+                .any(|call| call.audit.is_some() && matches!(call.verdict, Verdict::Action(_) | Verdict::Nothing))
+        };
         let Some(audited) = batches.iter().position(has_audit) else { return Ok(()) };
         let mut converted_at = |index: Index| -> Result<C::State, RehearsalError> {
             let state = C::State::clone(&past.point(index)?.state);

@@ -343,7 +343,7 @@ async fn the_history_of_another_cluster_is_never_shown() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_names_methods_callers_and_rooms_only_with_audit() {
+async fn the_log_names_successful_calls_only_with_audit() {
     let room = RoomName::new("r").unwrap();
     for audit in [true, false] {
         let node = builder(Rooms::new(Adder)).audit(audit).rooms_max(1).open().await.unwrap();
@@ -367,7 +367,9 @@ async fn the_log_names_methods_callers_and_rooms_only_with_audit() {
         let by_ann = log(json!({"caller": "ann"}));
         let in_room = log(json!({"room": "r"}));
         let counts = (by_ann.calls.len(), by_ann.unrecorded, in_room.calls.len(), in_room.unrecorded);
-        assert_eq!(counts, if audit { (2, 0, 5, 0) } else { (0, 5, 1, 4) });
+        assert_eq!(counts, if audit { (2, 0, 5, 0) } else { (1, 4, 2, 3) });
+        assert_eq!((rejected.method.as_deref(), rejected.caller.as_deref()), (Some("add"), Some("ann")));
+        assert_eq!((rejected.args.is_some(), rejected.claims.is_some()), (audit, audit));
         if audit {
             assert_eq!((rejected.source, &rejected.claims), (Some(CallSource::User), &Some(json!({"role": "boss"}))));
             assert_eq!(json!([pair.args, short.args, long.args]), json!([[1, 2], [["x", "x"]], null]));

@@ -18,8 +18,8 @@ const CLAIMS_BYTES_MAX: usize = 16 << 10;
 
 /// An authenticated user. A call without one comes from an operator or from the application itself.
 ///
-/// Reducers do not see the caller, and only the audit option writes it to the log. A method copies into its action what
-/// the reducer needs.
+/// Reducers do not see the caller, and the log has it only with the audit option, or for a call that was rejected or has failed.
+/// A method copies into its action what the reducer needs.
 #[derive(Clone)]
 pub struct Caller(Arc<CallerIdentity>);
 

@@ -16,6 +16,8 @@ const WHOLE_BYTES_MAX: usize = 4096;
 /// The maximum number of characters that are recorded of the name of a method without its arguments.
 const NAME_CHARS_MAX: usize = 80;
 
+const NO_CLAIMS: &str = "{}";
+
 const OPERATOR: u8 = 0;
 const USER: u8 = 1;
 const EFFECT: u8 = 2;
@@ -32,44 +34,57 @@ pub struct AuditRecord<M> {
 pub enum AuditedMethod<M> {
     /// The method with its arguments.
     Whole(M),
-    /// The name and room of a call whose arguments and claims were too large to record.
+    /// The name and room of a call that was rejected or has failed without the audit option, or whose arguments and claims
+    /// were too large to record.
     Named(String, Option<RoomName>),
 }
 
-/// Encodes the audit record of a call.
+/// Encodes the audit record of a call, with its arguments and claims unless they are too large.
 #[must_use]
 pub fn record<C: Container>(container: &C, method: &C::Method, requester: &Requester) -> Audit {
-    let claims = requester.caller().map_or("{}", |caller| caller.claims_json());
+    let claims = requester.caller().map_or(NO_CLAIMS, |caller| caller.claims_json());
     let mut whole = Vec::new();
-    let is_whole = encode_foreign(method, &mut whole).is_ok() && whole.len() + claims.len() <= WHOLE_BYTES_MAX;
-    let mut bytes = Vec::with_capacity(if is_whole { whole.len() + claims.len() + 64 } else { 64 });
+    if encode_foreign(method, &mut whole).is_err() || whole.len() + claims.len() > WHOLE_BYTES_MAX {
+        let name = panics::caught("writing it", || method.to_call()).ok().and_then(Result::ok).unwrap_or_default().0;
+        return named(&name, container.rooms().and_then(|rooms| rooms.room_of_method(method)), requester);
+    }
+    let mut bytes = Vec::with_capacity(whole.len() + claims.len() + 64);
+    put_requester(&mut bytes, requester, claims);
+    bytes.put_u8(u8::from(true));
+    bytes.put(&whole);
+    bytes.into()
+}
+
+/// Encodes the audit record of a call without its arguments and claims.
+#[must_use]
+pub fn named(name: &str, room: Option<&RoomName>, requester: &Requester) -> Audit {
+    let mut bytes = Vec::with_capacity(128);
+    put_requester(&mut bytes, requester, NO_CLAIMS);
+    bytes.put_u8(u8::from(false));
+    bytes.put_bytes(shortened(name, NAME_CHARS_MAX).as_bytes());
+    if let Some(room) = room {
+        room.encode_prefix(&mut bytes);
+    }
+    bytes.into()
+}
+
+fn put_requester(bytes: &mut Vec<u8>, requester: &Requester, claims: &str) {
     match requester {
         Requester::Operator => bytes.put_u8(OPERATOR),
         Requester::User(caller) => {
             bytes.put_u8(USER);
             bytes.put_bytes(caller.id().as_bytes());
-            bytes.put_bytes(if is_whole { claims } else { "{}" }.as_bytes());
+            bytes.put_bytes(claims.as_bytes());
         }
         Requester::Effect(id) => {
             bytes.put_u8(EFFECT);
             bytes.put_bytes(id.as_bytes());
         }
     }
-    bytes.put_u8(u8::from(is_whole));
-    if is_whole {
-        bytes.put(&whole);
-    } else {
-        let name = panics::caught("writing it", || method.to_call()).ok().and_then(Result::ok).unwrap_or_default().0;
-        bytes.put_bytes(shortened(&name, NAME_CHARS_MAX).as_bytes());
-        if let Some(room) = container.rooms().and_then(|rooms| rooms.room_of_method(method)) {
-            room.encode_prefix(&mut bytes);
-        }
-    }
-    bytes.into()
 }
 
 impl<M: Payload> AuditRecord<M> {
-    /// Decodes the output of [`record`].
+    /// Decodes the output of [`record`] or [`named`].
     ///
     /// # Errors
     /// Fails if the bytes are not an audit record, or hold a method that `M` no longer has.

@@ -93,7 +93,7 @@ pub struct ChosenId {
     pub call: Digest,
 }
 
-/// A call's encoded method and caller, kept in the log if the audit option is enabled.
+/// A call's encoded method and caller, kept in the log if the audit option is enabled, or if the call was rejected or has failed.
 pub type Audit = Arc<[u8]>;
 
 /// One operation in a batch. Every change to replicated state is a record.
@@ -111,7 +111,7 @@ pub enum Record<C: Container> {
         floor: CallNumber,
         /// The request id, if the user chose one.
         chosen: Option<Box<ChosenId>>,
-        /// The encoded method, arguments and caller, if the audit option is enabled.
+        /// The encoded method, arguments and caller, if the leader has recorded them.
         audit: Option<Audit>,
         /// The result of the call.
         verdict: Verdict<C>,

@@ -128,6 +128,8 @@ pub struct DecidedCall<'a, C: Container> {
     pub session: &'a SessionId,
     /// The call's number in that session.
     pub number: CallNumber,
+    /// The request id that the caller has chosen, with its owner.
+    pub request_id: Option<&'a str>,
     /// The encoded [`AuditRecord`](crate::audit::AuditRecord), if the leader made one.
     pub audit: Option<&'a [u8]>,
     /// The result.
@@ -190,10 +192,19 @@ impl<C: Container> Changes<C> {
     pub fn calls(&self) -> impl Iterator<Item = DecidedCall<'_, C>> {
         let mut index = self.base;
         self.batch.records.iter().enumerate().filter_map(move |(position, record)| {
-            let Record::Call { session, number, audit, verdict, .. } = record else { return None };
+            let Record::Call { session, number, chosen, audit, verdict, .. } = record else { return None };
             index = index.plus(record.is_action().into());
             let session = &self.shared[session].session;
-            Some(DecidedCall { position, index, session, number: *number, audit: audit.as_deref(), verdict })
+            let request_id = chosen.as_ref().map(|chosen| &*chosen.id);
+            Some(DecidedCall {
+                position,
+                index,
+                session,
+                number: *number,
+                request_id,
+                audit: audit.as_deref(),
+                verdict,
+            })
         })
     }
 

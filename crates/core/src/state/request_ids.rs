@@ -66,6 +66,13 @@ impl IdOwner<'_> {
     }
 }
 
+/// Returns a request id as the log has it, with its owner.
+#[doc(hidden)]
+#[must_use]
+pub fn stored_request_id(id: &str, user: Option<&UserCall>) -> String {
+    IdOwner::of(id, user).stored(id).unwrap_or_else(|| id.to_owned())
+}
+
 /// Returns whether the digest `call` matches `known`, the digest stored with a request id, so that the call is a retry.
 pub(crate) fn is_same_call(known: Digest, call: Digest) -> bool {
     known == ANY_CALL || known == call

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use conflux::activity::EventKind;
+use conflux::failures::FailureId;
 use conflux::pages::{Account, PageQueryError, Pages, Query, Unlimited};
 use conflux::reason::Reason;
 use conflux::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
@@ -405,15 +406,18 @@ fn answer_of_query(run: LiveRun) -> String {
     match run.value {
         Ok(result) => value(&result.json()),
         Err(ViewError::Rejected(rejection)) => rejected(&rejection.message, rejection.data.as_ref()),
-        Err(ViewError::Failed(error)) => failed(&error, run.reason),
+        Err(ViewError::Failed(error)) => failed(&error, run.reason, None),
         Err(error) => failure("failed", &error.to_string()),
     }
 }
 
-fn failed(error: &conflux::Failure, reason: Option<Reason>) -> String {
+fn failed(error: &conflux::Failure, reason: Option<Reason>, id: Option<FailureId>) -> String {
     let mut answer = json!({"code": "failed", "message": error.to_string()});
     if let Some(reason) = reason {
         answer["reason"] = json!(reason);
+    }
+    if let Some(id) = id {
+        answer["id"] = json!(id);
     }
     answer.to_string()
 }
@@ -431,7 +435,7 @@ fn answer_of(mut outcome: JsonOutcome) -> String {
         // An answer without a value resolves with `undefined`.
         JsonOutcome::Committed { .. } => result.map_or_else(|| "{}".into(), |result| value(&result.to_string())),
         JsonOutcome::Rejected { message, rejection, .. } => rejected(&message, rejection.get("data")),
-        JsonOutcome::Failed(error) => failed(&error, Reason::of_logged(&error.message)),
+        JsonOutcome::Failed(error, id) => failed(&error, Reason::of_logged(&error.message), id),
         JsonOutcome::NeverProposed(why) => {
             let mut answer = why.fields();
             answer["code"] = "never_proposed".into();

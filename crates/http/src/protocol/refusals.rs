@@ -86,6 +86,11 @@ pub(crate) fn record(code: &'static str, message: &str) {
     }
 }
 
+/// Counts a failure whose report is logged elsewhere.
+pub(crate) fn count(code: &'static str) {
+    lock().entry(code).or_default().count += 1;
+}
+
 pub(crate) fn counts() -> Vec<(&'static str, u64)> {
     lock().iter().map(|(code, refusals)| (*code, refusals.count)).collect()
 }

@@ -132,9 +132,13 @@ pub(crate) fn outcome(mut outcome: JsonOutcome) -> (&'static str, Response<Body>
         JsonOutcome::Rejected { index, message, rejection } => {
             Refused::new(StatusCode::CONFLICT, "rejected", message).with("index", index.0).with("rejection", rejection)
         }
-        JsonOutcome::Failed(failure) => {
-            let refused = Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", failure.message);
-            refused.with("at", failure.at)
+        JsonOutcome::Failed(failure, id) => {
+            let refused =
+                Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", failure.message).with("at", failure.at);
+            match id {
+                Some(id) => refused.with("id", id.to_string()),
+                None => refused,
+            }
         }
         JsonOutcome::NeverProposed(reason) => {
             let refused = Refused::new(StatusCode::SERVICE_UNAVAILABLE, "never_proposed", reason.to_string());

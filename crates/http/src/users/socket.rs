@@ -92,8 +92,11 @@ pub(super) struct RequestAccount {
 }
 
 /// Charges for a failed call. Without an address, the user also pays for the time that a slow call has blocked the cluster.
-fn charge_failure(user: Option<&Budget>, address: Option<&Budget>, why: &str, took: Duration) {
-    refusals::record("user_call", &format!("a user's call failed: {why}"));
+fn charge_failure(user: Option<&Budget>, address: Option<&Budget>, why: Option<&str>, took: Duration) {
+    match why {
+        Some(why) => refusals::record("user_call", &format!("a user's call failed: {why}")),
+        None => refusals::count("user_call"),
+    }
     for budget in user.into_iter().chain(address) {
         budget.charge(FAILURE_COST);
     }
@@ -105,7 +108,7 @@ fn charge_failure(user: Option<&Budget>, address: Option<&Budget>, why: &str, to
 }
 
 impl Account for RequestAccount {
-    fn charge_failure(&self, why: &str, took: Duration) {
+    fn charge_failure(&self, why: Option<&str>, took: Duration) {
         let quotas = &self.port.quotas;
         let address = self.address.map(|address| quotas.of_address(address));
         charge_failure(Some(&quotas.of_user(self.user.id())), address.as_deref(), why, took);
@@ -184,7 +187,7 @@ impl Budgets {
 }
 
 impl Account for Budgets {
-    fn charge_failure(&self, why: &str, took: Duration) {
+    fn charge_failure(&self, why: Option<&str>, took: Duration) {
         charge_failure(self.user.get().map(|user| &**user), Some(&self.admitted.address), why, took);
     }
 

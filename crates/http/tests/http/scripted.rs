@@ -60,7 +60,9 @@ fn outcome(name: &str) -> Option<JsonOutcome> {
         "rejected" => {
             JsonOutcome::Rejected { index: Index(3), message: "no".into(), rejection: json!({"message": "no"}) }
         }
-        "failed" => JsonOutcome::Failed(Failure { message: "x is not defined".into(), at: Some("a.js:1".into()) }),
+        "failed" => {
+            JsonOutcome::Failed(Failure { message: "x is not defined".into(), at: Some("a.js:1".into()) }, None)
+        }
         "never_proposed" => JsonOutcome::NeverProposed(conflux::SkipReason::Other("there was no leader".into())),
         "unknown" => JsonOutcome::Unknown { request_id },
         "not_visible" => JsonOutcome::NotVisible { request_id, index: Index(3) },
@@ -191,7 +193,7 @@ impl JsonNode for Scripted {
             JsonOutcome::Committed { action: Some(action), .. } => JsonPrediction::Action(action),
             JsonOutcome::Committed { action: None, .. } => JsonPrediction::Nothing,
             JsonOutcome::Rejected { message, rejection, .. } => JsonPrediction::Rejected { message, rejection },
-            JsonOutcome::Failed(failure) => JsonPrediction::Failed(failure),
+            JsonOutcome::Failed(failure, _) => JsonPrediction::Failed(failure),
             other => return Ok(Box::pin(async { Err(other) })),
         };
         Ok(Box::pin(async { Ok(JsonProposal { request_id: "x".into(), prediction }) }))

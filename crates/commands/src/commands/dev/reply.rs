@@ -81,7 +81,7 @@ fn view_value(name: &str, index: Index, value: Result<Value, ViewError>) -> Valu
             let rejection = json!(reject);
             outcome_value("view", name, JsonOutcome::Rejected { index, message: reject.message, rejection })
         }
-        Err(ViewError::Failed(failure)) => outcome_value("view", name, JsonOutcome::Failed(failure)),
+        Err(ViewError::Failed(failure)) => outcome_value("view", name, JsonOutcome::Failed(failure, None)),
         Err(error) => json!({"view": name, "error": error.to_string()}),
     }
 }
@@ -100,7 +100,7 @@ fn outcome_value(key: &str, of: &str, mut outcome: JsonOutcome) -> Value {
             }
             value
         }
-        JsonOutcome::Failed(failure) => json!({key: of, "failed": failure.message, "at": failure.at}),
+        JsonOutcome::Failed(failure, _) => json!({key: of, "failed": failure.message, "at": failure.at}),
         JsonOutcome::NeverProposed(why) => json!({key: of, "never_proposed": why.to_string()}),
         JsonOutcome::Unknown { request_id } => json!({key: of, "unknown": request_id}),
         JsonOutcome::NotVisible { request_id, index } => {
@@ -144,7 +144,7 @@ mod tests {
                 r#""rejected":"no","rejection":{"message":"no","data":{"code":5}}"#,
                 false,
             ),
-            (JsonOutcome::Failed(failure), r#""failed":"x is not defined","at":"words.js:3""#, true),
+            (JsonOutcome::Failed(failure, None), r#""failed":"x is not defined","at":"words.js:3""#, true),
             (
                 JsonOutcome::NeverProposed(conflux::SkipReason::Other("no leader".into())),
                 r#""never_proposed":"no leader""#,

@@ -133,8 +133,9 @@ Examples:
   conflux log --from s3://bucket/shop --keep-key-file keep.key --method archive --since 2h --json | jq -r .room
 
 Prints a line per call, oldest first: index, time (UTC), node, room, caller, method with arguments, and after -> the result.
-A call without an action has the index of the state that it ran on. Methods, arguments and callers are recorded by nodes
-with --audit; arguments need the admin role. Standard error says how far back the history reaches: nodes with --history
+A call without an action has the index of the state that it ran on. A rejected or failed call has its method, room and
+caller. Nodes with --audit record those of all calls, and the arguments, which need the admin role.
+Standard error says how far back the history reaches: nodes with --history
 keep it on disk. --follow reconnects automatically and resumes where it left off.
 With --from, no node is asked. Each room that a call has changed then has a line, and there is no limit.
 {AT_HELP}

@@ -84,7 +84,9 @@ pub(super) fn error_message(error: &ClientError) -> String {
             "failed" => {
                 let at = refusal.details.get("at").and_then(Value::as_str);
                 let at = at.map(|at| format!(" at {at}")).unwrap_or_default();
-                format!("failed: {}{at}", refusal.message)
+                let id = refusal.details.get("id").and_then(Value::as_str);
+                let id = id.map(|id| format!(" (failure {id})")).unwrap_or_default();
+                format!("failed: {}{at}{id}", refusal.message)
             }
             "never_proposed" => format!("never proposed: {}", refusal.message),
             "not_held" => format!("{address}: {}", refusal.message),

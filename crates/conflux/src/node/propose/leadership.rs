@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
+use conflux_core::failure_notes::{self, FailureNote};
 use conflux_core::fork::UserCalls;
 use conflux_core::laps;
 use conflux_core::level::LEADER_LEVEL_MIN;
@@ -91,6 +92,8 @@ pub(super) struct DecidedBatch<C: Container> {
     pub(super) times: BatchTimes,
     /// The lines that the calls have logged, each with the position of its call.
     pub(super) lines: Vec<(usize, String)>,
+    /// The details that the container has added to its failures.
+    pub(super) notes: Vec<FailureNote>,
 }
 
 /// The reason why rooms could not be put to sleep or loaded.
@@ -352,15 +355,15 @@ impl<'a, C: Container> Leadership<'a, C> {
                 };
                 (tried, searched_for, laps::take_lines())
             };
-            if is_timed { timing::timed(time_max, decide) } else { (decide(), Vec::new()) }
+            failure_notes::collect(|| if is_timed { timing::timed(time_max, decide) } else { (decide(), Vec::new()) })
         });
-        run.map(|((tried, searched_for, lines), laps), took| {
+        run.map(|(((tried, searched_for, lines), laps), notes), took| {
             let stalled = match stopwatch {
                 // A lookup's wait for the disk looks like a stall, but its call has caused it.
                 Some(stopwatch) if took > BATCH_TIME_MAX => stopwatch.stalled().saturating_sub(searched_for),
                 _ => Duration::ZERO,
             };
-            Ok(DecidedBatch { tried: tried?, times: BatchTimes { took, stalled, laps }, lines })
+            Ok(DecidedBatch { tried: tried?, times: BatchTimes { took, stalled, laps }, lines, notes })
         })
     }
 

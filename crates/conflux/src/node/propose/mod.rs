@@ -22,7 +22,8 @@
 //!
 //! Between batches, `background` does the work that no call waits for, `job_steps` advances the jobs, `upgrading` proposes new
 //! code, and `repairing` the holds and rooms of an operator. All of them run the
-//! container's code through the `meter`, and `billing` says who pays for it.
+//! container's code through the `meter`, and `billing` says who pays for it. `refused_calls` records the calls that
+//! were rejected or have failed.
 //!
 //! The tests in `stories` show the batches that these steps produce.
 
@@ -44,6 +45,7 @@ mod patch_sizes;
 mod plan;
 mod planner;
 mod received_calls;
+mod refused_calls;
 mod repairing;
 mod room_sizes;
 mod scans;

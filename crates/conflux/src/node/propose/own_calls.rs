@@ -309,7 +309,8 @@ impl<C: Container> Term<C> {
             draw: &mut None,
             stamps,
         };
-        let (decided, discarded) = self.decide(leadership, run)?;
+        let (mut decided, discarded) = self.decide(leadership, run)?;
+        self.record_refusals(leadership, &mut decided, calls);
         leadership.adapt_batch_size(calls.len(), decided.times.took);
         self.submit(leadership, decided, calls.len()).await?;
         Ok(Some(OwnRun { id, session, first, discarded }))

@@ -72,7 +72,7 @@ impl<C: Container> Term<C> {
             let origin = CallOrigin::Nodes(&called);
             let run =
                 BatchRun { requests, origin, loads: &loads, loaded: &needed, trial_state, draw: &mut draw, stamps };
-            let (decided, discarded) = self.decide(leadership, run)?;
+            let (mut decided, discarded) = self.decide(leadership, run)?;
             if let Tried::Needs(rooms) = decided.tried {
                 needed.extend(rooms);
                 requests = copy.expect("only a trial needs rooms, and its requests were copied");
@@ -91,6 +91,7 @@ impl<C: Container> Term<C> {
             }
 
             // The run stands.
+            self.record_refusals(leadership, &mut decided, &[]);
             self.park_trials(leadership, copy.as_deref().unwrap_or_default());
             for (room, _) in &loads {
                 self.scheduler.rooms_mut().release(room);

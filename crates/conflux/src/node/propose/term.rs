@@ -250,7 +250,7 @@ impl<C: Container> Term<C> {
         decided: DecidedBatch<C>,
         calls: usize,
     ) -> Result<(), Stop> {
-        let DecidedBatch { tried, times, lines } = decided;
+        let DecidedBatch { tried, times, lines, .. } = decided;
         let batch = match tried {
             Tried::Batch(Some(batch)) => batch,
             // This batch has no calls. It has expired sessions on the fork, so the log must have it, too.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux_core::laps::{self, Lap};
 use conflux_core::mutation::{FINISH, OUTCOME, RESCHEDULE, STEP, TIMER};
-use conflux_core::{Batch, Container, Payload, Record, Request, RoomName, UserCall, Verdict, panics};
+use conflux_core::{Batch, Container, Payload, Record, Request, Requester, RoomName, UserCall, Verdict, panics};
 use tokio::time::Instant;
 
 use crate::base::activity::{Activity, CallNotes};
@@ -15,6 +15,9 @@ use crate::node::scheduler::Scheduler;
 
 /// Without rooms, the times serve only the metrics. Of the batches with more calls than this, one in as many is measured.
 const SAMPLING: u32 = 16;
+
+/// Stands for the name of a call that the container does not declare.
+const UNDECLARED: &str = "(other)";
 
 /// The leader's work after a room has changed, in the order of [`HookTimes`], each with advice. The first two also
 /// cover the timers and effects of mutations, so they name no export.
@@ -75,7 +78,7 @@ pub(super) fn keep_notes<C: Container>(
 }
 
 /// Returns whether a record is of a call that was passed to the container.
-fn has_run<C: Container>(record: &Record<C>) -> bool {
+pub(super) fn has_run<C: Container>(record: &Record<C>) -> bool {
     matches!(record, Record::Call { verdict, .. } if !matches!(verdict, Verdict::Repeated | Verdict::Conflict))
 }
 
@@ -172,8 +175,9 @@ pub(super) struct CallTimer {
     /// The container's methods. Callers can send any name, and only these appear in the statistics.
     methods: BTreeSet<String>,
     large_batches: u32,
-    /// The calls of the batch that is being measured, and the number of batches that it stands for.
+    /// The calls of the present batch. Any of them may be refused, and is then recorded with its name.
     calls: Vec<NamedCall>,
+    /// The number of batches that the present one stands for. It is 0 if that is not measured.
     weight: u32,
 }
 
@@ -189,11 +193,8 @@ impl CallTimer {
         self.calls.clear();
         self.weight = 1;
         if rooms.is_none() && !is_required && requests.len() > SAMPLING as usize {
-            self.weight = SAMPLING;
             self.large_batches = self.large_batches.wrapping_add(1);
-            if !self.large_batches.is_multiple_of(SAMPLING) {
-                return false;
-            }
+            self.weight = if self.large_batches.is_multiple_of(SAMPLING) { SAMPLING } else { 0 };
         }
         for request in requests {
             let Request::Call { session, number, method, .. } = request else { continue };
@@ -208,7 +209,14 @@ impl CallTimer {
     }
 
     pub(super) fn is_timing(&self) -> bool {
-        !self.calls.is_empty()
+        self.weight > 0 && !self.calls.is_empty()
+    }
+
+    /// Returns the name of a call for records and reports. An undeclared name may be a user's invention, or an argument of a
+    /// method that is not an enum. The names of built-in calls are in parentheses, and users cannot make those calls.
+    pub(super) fn declared_name<'a>(&self, call: &'a NamedCall, requester: &Requester) -> &'a str {
+        let is_built_in = |name: &str| name.starts_with('(') && requester.caller().is_none();
+        call.method.as_deref().filter(|name| self.methods.contains(*name) || is_built_in(name)).unwrap_or(UNDECLARED)
     }
 
     /// Divides the time of a batch among its calls. The calls in the `loaded` rooms have run twice.

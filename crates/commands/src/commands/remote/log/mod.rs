@@ -32,10 +32,10 @@ const LIMIT_MAX: usize = 1_000_000;
 /// The arguments of `log`.
 #[derive(Debug, Args)]
 pub(crate) struct LogOptions {
-    /// List only calls of this method or mutation; a method needs nodes with --audit
+    /// List only calls of this method or mutation; a method's successful calls need nodes with --audit
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     method: Option<String>,
-    /// List only calls by this user; needs nodes with --audit
+    /// List only calls by this user; successful calls need nodes with --audit
     #[arg(long, value_name = "USER", value_parser = NonEmptyStringValueParser::new())]
     caller: Option<String>,
     /// List only calls in this room
@@ -44,7 +44,7 @@ pub(crate) struct LogOptions {
     /// List only calls that were rejected or failed
     #[arg(long)]
     rejected: bool,
-    /// List only calls with this text in any field, ignoring case
+    /// List only calls with this text in any field, such as a failure's id, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     search: Option<String>,
     /// List only calls after this index or time: 8140, 2026-12-28T14:00Z, or an age such as 90m

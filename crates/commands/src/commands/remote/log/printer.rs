@@ -54,7 +54,7 @@ impl Printer {
         if !self.has_noted_audit && (page.unrecorded > 0 || page.calls.iter().any(lacks_method)) {
             self.has_noted_audit = true;
             let missing = match page.unrecorded {
-                0 => "some calls have no recorded name, arguments or caller".to_owned(),
+                0 => "some successful calls have no recorded name, arguments or caller".to_owned(),
                 count => {
                     format!("calls that the filter skipped for lack of a recorded name, caller or room: {count}")
                 }
@@ -66,7 +66,12 @@ impl Printer {
         }
         if !self.has_noted_arguments && page.calls.iter().any(|call| call.method.is_some() && call.args.is_none()) {
             self.has_noted_arguments = true;
-            tell!("some arguments are not shown: they need a token of the role admin, and are recorded up to 4 KiB");
+            match page.history.audit {
+                true => tell!(
+                    "some arguments are not shown: they need a token of the role admin, and are recorded up to 4 KiB"
+                ),
+                false => tell!("arguments are recorded only by nodes with --audit"),
+            }
         }
         Ok(())
     }
@@ -130,9 +135,10 @@ fn cells(call: &LoggedCall) -> [String; COLUMNS] {
     [index.as_str(), time.as_str(), node, room, caller, request.as_str()].map(shown)
 }
 
-fn result(LoggedCall { result, node, .. }: &LoggedCall) -> String {
+fn result(LoggedCall { result, node, failure_id, .. }: &LoggedCall) -> String {
     let kind = match result.outcome {
         CallOutcome::Rejected => "rejected".to_owned(),
+        CallOutcome::Failed if let Some(id) = failure_id => format!("failed ({id})"),
         CallOutcome::Failed => "failed".to_owned(),
         CallOutcome::Upgrade if node.is_empty() => "upgrade".to_owned(),
         CallOutcome::Upgrade => format!("upgrade by {node}"),
