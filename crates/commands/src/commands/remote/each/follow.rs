@@ -170,7 +170,7 @@ impl Follower {
         }
         if given_up.len() == JobProgress::GIVEN_UP_MAX {
             tell!(
-                "the job may have given up further rooms. `conflux log` names them, in the actions of room {:?}",
+                "the job may have given up further rooms. `conflux log --json` names them, in the actions of room {:?}",
                 self.room
             );
         }
