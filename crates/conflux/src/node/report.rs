@@ -4,13 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use crate::StatusWatch;
+use crate::base::memory::Memory;
+use crate::base::process;
 use crate::member::Member;
 use crate::node::cold_store;
 use crate::node::core::Core;
 use crate::node::divergence::tally::KnownDigests;
 use crate::node::health::metrics::{EffectMetrics, JobList, Metrics, Trouble, TroubleKind};
 use crate::node::health::status::{NOTICES, Status};
+use crate::node::health::trouble_reports::TroubleReports;
 use crate::raft::{Role, View};
 use crate::replica::published::StateInfo;
 
@@ -82,6 +87,25 @@ impl Core {
         ];
         let all = self.health.troubles().into_iter().chain(others).chain(self.upgrades.trouble());
         all.filter_map(|(kind, problem)| Some(kind.with(problem?))).collect()
+    }
+
+    /// Reports the troubles that have begun or changed, and logs how many failures were omitted.
+    pub(super) fn report_troubles(&self, reports: &mut TroubleReports) {
+        let now = Instant::now();
+        if !reports.is_due(now) {
+            return;
+        }
+        let divergences = self.divergence.comparison.lock().divergences;
+        let mut troubles = self.troubles(&self.effects.metrics(), &self.proposer.jobs.select(None), divergences);
+        // The memory of a simulation does not follow from its seed.
+        if !process::is_within() {
+            troubles.extend(Memory::trouble());
+        }
+        let failures = &self.node.activity.failures;
+        for failure in reports.check(troubles, now) {
+            failures.report(failure);
+        }
+        failures.summarize();
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -164,7 +188,7 @@ impl Core {
             runs_own_code: self.upgrades.runs_own_code(),
             is_wake_failing: self.proposer.is_wake_failing.load(Ordering::Relaxed),
             is_presence_failing: self.proposer.is_presence_failing.load(Ordering::Relaxed),
-            busiest: self.usage.busiest(tokio::time::Instant::now()),
+            busiest: self.usage.busiest(Instant::now()),
             rooms: self.node.published.news_now().rooms,
             rooms_asleep: self.node.published.news_now().rooms_asleep,
             rooms_max: self.node.options.settings.rooms_max(),

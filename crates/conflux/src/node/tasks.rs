@@ -16,6 +16,7 @@ use crate::channel::Inbox;
 use crate::node::cold_store;
 use crate::node::core::Core;
 use crate::node::discovery::peers::REFUSED_HEARTBEATS;
+use crate::node::health::trouble_reports::TroubleReports;
 use crate::node::restore_point::expire_copies;
 use crate::node::signals::exchange_signals;
 use crate::node::tables::write_tables;
@@ -94,6 +95,7 @@ impl Core {
     async fn found_or_join(self: Arc<Self>) {
         let heartbeat = self.node.options.timing.heartbeat;
         let meeting = &self.discovery.meeting;
+        let mut trouble_reports = TroubleReports::default();
         loop {
             meeting.forget_refused(heartbeat * REFUSED_HEARTBEATS);
             if self.node.disk_failure().is_some() {
@@ -102,6 +104,7 @@ impl Core {
                 return;
             }
             self.health.check_unreachable();
+            self.report_troubles(&mut trouble_reports);
             match self.node.cluster() {
                 0 => self.discovery.seek_cluster(heartbeat * 2).await,
                 cluster => {

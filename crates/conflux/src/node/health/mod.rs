@@ -5,6 +5,7 @@ pub mod metrics;
 pub(crate) mod quorum;
 pub mod status;
 pub(crate) mod trouble;
+pub(crate) mod trouble_reports;
 mod unreachable;
 
 use std::sync::Arc;
