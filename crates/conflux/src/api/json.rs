@@ -28,7 +28,7 @@ use crate::archive::restore_point::RestorePoint;
 use crate::archive::room_export::RoomExport;
 use crate::base::activity::Activity;
 use crate::base::clock::WallClock;
-use crate::base::failures::{FailureId, FailureList, FailureQuery};
+use crate::base::failures::{FailureId, FailureList, FailureQuery, FunctionType};
 use crate::calls::cluster_time::ClusterTime;
 use crate::node::clocks::TimeReset;
 use crate::node::export::{CompactError, Compacted, TakeError};
@@ -330,6 +330,11 @@ pub trait JsonViews: Send {
     /// Returns whether a name is that of a select. It fails unless the state is [that of the tables](JsonUsers::views_of_tables).
     fn is_select(&self, _room: Option<&RoomName>, _name: &str) -> bool {
         false
+    }
+
+    /// Returns the type and the reported name of a view or a select, or `None` if the container declares no such name.
+    fn declared_function(&self, _room: Option<&RoomName>, _name: &str) -> Option<(FunctionType, String)> {
+        None
     }
 
     /// Returns whether a room exists. The single state of a container without rooms always does, and `None` is no room of any

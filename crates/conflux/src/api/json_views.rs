@@ -14,6 +14,8 @@ use tokio::time::Instant;
 
 use crate::api::json::{JsonState, JsonViews, StateVersion};
 use crate::api::json_node::{comparable, unprintable};
+use crate::base::failures::FunctionType;
+use crate::base::function_runs::FunctionName;
 use crate::base::usage::{Usage, WorkStopwatch};
 use crate::replica::rooms::rooms_sleep;
 use crate::replica::viewing::Viewing;
@@ -175,6 +177,19 @@ impl<C: Container> JsonViews for StateViews<C> {
 
     fn is_select(&self, room: Option<&RoomName>, name: &str) -> bool {
         self.users.has_select(room, name)
+    }
+
+    fn declared_function(&self, room: Option<&RoomName>, name: &str) -> Option<(FunctionType, String)> {
+        let function_type = if self.is_select(room, name) {
+            FunctionType::Select
+        } else if self.users.views().any(|view| view == name) {
+            FunctionType::View
+        } else {
+            return None;
+        };
+        let stand_in = self.stand_in(room, name);
+        let function = FunctionName::in_room(&*self.rooms.all.container, room.or(stand_in.as_ref()), name);
+        Some((function_type, function.to_string()))
     }
 
     fn contains(&self, room: Option<&RoomName>) -> bool {

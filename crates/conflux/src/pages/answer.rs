@@ -46,7 +46,7 @@ pub(super) fn explained(mut fields: Value, reason: Option<Reason>, revealed: Opt
     fields
 }
 
-/// Adds the id of a call's failure to `fields`, if it has one.
+/// Adds the id of a failure to `fields`, if it has one.
 pub(super) fn with_failure_id(mut fields: Value, id: Option<FailureId>) -> Value {
     if let Some(id) = id {
         fields["id"] = json!(id);

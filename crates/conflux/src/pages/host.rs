@@ -5,6 +5,7 @@ use std::sync::Arc;
 use conflux_core::RoomName;
 
 use crate::api::json::{JsonNode, JsonUsers};
+use crate::base::failures::{FailureId, NewFailure};
 use crate::base::usage::WorkStopwatch;
 use crate::signals::Board;
 
@@ -28,6 +29,8 @@ pub(super) trait PageHost: Send + Sync {
 
     /// See [`JsonUsers::count_view`].
     fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool);
+
+    fn report_failure(&self, failure: NewFailure) -> FailureId;
 }
 
 /// A node that serves users.
@@ -52,5 +55,9 @@ impl PageHost for UsersNode {
 
     fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool) {
         self.users().count_view(room, user, is_granted);
+    }
+
+    fn report_failure(&self, failure: NewFailure) -> FailureId {
+        self.users().activity().failures.report(failure)
     }
 }

@@ -53,6 +53,7 @@ mod tables_task;
 mod turns;
 mod update;
 mod view;
+mod view_failure;
 mod view_round;
 
 use std::future::poll_fn;
@@ -64,7 +65,6 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::ids::{PageCall, PageSeries};
 use conflux_core::reason::Reason;
-use conflux_core::runtime::LiveRun;
 use conflux_core::{Caller, RoomName, room_kind};
 use futures_util::FutureExt;
 use serde_json::Value;
@@ -85,7 +85,7 @@ use crate::pages::view::ViewRequest;
 pub use crate::api::json::Principal;
 pub use account::{Account, Unlimited};
 pub use sent_signals::Signal;
-pub use tab::Query;
+pub use tab::{Query, QueryRun};
 pub use view::Watch;
 
 /// The time that a new page waits for its node to catch up with the leader, and a query for the tables.
@@ -198,7 +198,7 @@ impl Pages {
     ///
     /// # Errors
     /// The error says why the node cannot run the query now.
-    pub async fn query(&self, query: Query, account: Arc<dyn Account>) -> Result<LiveRun, PageQueryError> {
+    pub async fn query(&self, query: Query, account: Arc<dyn Account>) -> Result<QueryRun, PageQueryError> {
         self.node.linearizable_index().await?;
         let until = Instant::now() + CATCH_UP_TIME;
         loop {
@@ -210,7 +210,7 @@ impl Pages {
         }
     }
 
-    async fn query_once(&self, query: Query, account: Arc<dyn Account>) -> Result<LiveRun, PageQueryError> {
+    async fn query_once(&self, query: Query, account: Arc<dyn Account>) -> Result<QueryRun, PageQueryError> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::new(PageLink::new(0, account.source(), 0, account));
         let (sender, result) = oneshot::channel();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux_core::reason::Reason;
 use conflux_core::room_access::HAS_NO_ROOMS;
-use conflux_core::runtime::{LiveRun, Reader};
+use conflux_core::runtime::Reader;
 use conflux_core::{Caller, Failure, RoomName, ViewError, room_kind};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -14,7 +14,7 @@ use crate::api::json::{JsonNode, JsonOutcome, JsonPerform};
 use crate::base::failures::FailureId;
 use crate::pages::account::Account;
 use crate::pages::answer::{explained, misplacement, refusal, with_failure_id, with_rejection};
-use crate::pages::tab::Query;
+use crate::pages::tab::{Query, QueryRun};
 use crate::skip_reason::SkipReason;
 
 /// The name and the arguments of a method or a view, and who asks for it.
@@ -126,12 +126,14 @@ impl SingleRequest {
 ///
 /// # Errors
 /// Fails if the view has rejected or failed.
-pub fn value_of(run: LiveRun, reveals_errors: bool) -> Result<String, SingleError> {
+pub fn value_of(run: QueryRun, reveals_errors: bool) -> Result<String, SingleError> {
     match run.value {
         Ok(value) => Ok(value.into_json()),
         // The tables of another node may be current.
         Err(_) if run.reason == Some(Reason::Behind) => Err(SingleError::Unavailable),
         Err(error @ ViewError::Rejected(_)) => Err(SingleError::Rejected(refusal(error, None, false))),
-        Err(error) => Err(SingleError::Failed(refusal(error, run.reason, reveals_errors))),
+        Err(error) => {
+            Err(SingleError::Failed(with_failure_id(refusal(error, run.reason, reveals_errors), run.failure_id)))
+        }
     }
 }

@@ -6,13 +6,15 @@ use std::task::Waker;
 use std::time::Duration;
 
 use conflux_core::ids::PageSeries;
-use conflux_core::runtime::{LiveRun, Reader};
-use conflux_core::{Caller, RoomName};
+use conflux_core::reason::Reason;
+use conflux_core::runtime::{Reader, ViewValue};
+use conflux_core::{Caller, RoomName, ViewError};
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonViews, Principal};
+use crate::base::failures::FailureId;
 use crate::base::lookup::SerialLookup;
 use crate::base::offload::wake_after_work;
 use crate::pages::account::Account;
@@ -38,10 +40,20 @@ pub struct Query {
     pub args: Vec<Value>,
 }
 
+/// The result of a [`Query`].
+pub struct QueryRun {
+    /// The value.
+    pub value: Result<ViewValue, ViewError>,
+    /// The reason for a failure, if its user may learn one.
+    pub reason: Option<Reason>,
+    /// The id of the failure, unless that is routine.
+    pub failure_id: Option<FailureId>,
+}
+
 /// A query that waits for its turn.
 pub(super) struct OpenQuery {
     pub(super) query: Query,
-    pub(super) result: oneshot::Sender<LiveRun>,
+    pub(super) result: oneshot::Sender<QueryRun>,
     /// The other rooms that its last trial has read.
     pub(super) reads: Vec<RoomName>,
 }

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use conflux_core::long;
 use conflux_core::runtime::Liveness;
+use conflux_core::{failure_notes, long};
 use tokio::time::Instant;
 
 use crate::api::json::JsonViews;
@@ -15,9 +15,10 @@ use crate::base::usage::WorkStopwatch;
 use crate::pages::backlog::{BacklogLane, BacklogReason, PageId};
 use crate::pages::host::WorkClock;
 use crate::pages::rounds::{ANSWERS_MAX, Rounds};
-use crate::pages::tab::{PageWait, Pool, Query, ReadAhead, Tab};
+use crate::pages::tab::{PageWait, Pool, Query, QueryRun, ReadAhead, Tab};
 use crate::pages::update::{self, LastCalls};
 use crate::pages::view::Watch;
+use crate::pages::view_failure::FinishedView;
 use crate::pages::view_round::{ServedPage, ViewRound};
 
 /// A round that takes longer than this lets other tasks move to another thread.
@@ -264,19 +265,21 @@ impl<R: TurnRules> Round<'_, '_, R> {
         let Query { room, reader, name, caller, args } = &open.query;
         let rooms = (room.as_ref(), Some(&*open.reads));
         let run = || self.views.state.run_live(rooms, (*reader, name), caller, args, Liveness::Once);
-        let run = (!open.result.is_closed()).then(run);
+        let run = (!open.result.is_closed()).then(|| failure_notes::collect(run));
         let ended = self.views.clock.read();
         tab.charge(pool, begun.until(ended));
         self.rules.end_turn(tab, begun.until(ended), ended.at);
         match run {
-            Some(run) if run.is_trial => {
+            Some((run, _)) if run.is_trial => {
                 open.reads = run.rooms;
                 tab.query = Some(open);
                 self.unfinished.push(id);
             }
-            Some(run) => {
+            Some((run, notes)) => {
+                let finished = FinishedView { room: room.as_ref(), reader: *reader, name, caller, notes };
+                let failure_id = finished.report(&run, None, &*self.views.state, self.views.host).map(|it| it.id);
                 // The caller may have given up meanwhile.
-                let _ = open.result.send(run);
+                let _ = open.result.send(QueryRun { value: run.value, reason: run.reason, failure_id });
                 self.pages.close(id);
             }
             None => self.pages.close(id),

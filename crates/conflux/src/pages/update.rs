@@ -15,6 +15,12 @@ pub(super) const SHORT_VALUE: usize = 256;
 pub(super) type ViewChange<'a> = Option<(&'static str, Cow<'a, str>)>;
 
 pub(super) fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> ViewChange<'a> {
+    // A shared result may have another page's id for the same error. An update would only reveal that the state has changed.
+    if let Some(reported) = now.reported()
+        && before.and_then(Rendered::reported).is_some_and(|earlier| earlier.error == reported.error)
+    {
+        return None;
+    }
     let text = |json: Vec<u8>| Cow::Owned(String::from_utf8_lossy(&json).into_owned());
     let patch = match (before.map(|before| &before.content), &now.content) {
         (Some(ViewContent::Value(ViewValue::Text(old))), ViewContent::Value(ViewValue::Text(new)))

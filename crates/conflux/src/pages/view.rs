@@ -11,6 +11,7 @@ use serde_json::Value;
 use smol_str::SmolStr;
 
 use crate::api::json::JsonState;
+use crate::pages::view_failure::ReportedError;
 use crate::tables::{EarlierRun, RecordedRun};
 
 /// Identifies what a view computes.
@@ -77,7 +78,7 @@ pub(super) enum ViewContent {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ErrorCause {
     Rejected,
-    Failed(Option<Reason>),
+    Failed(Option<Reason>, Option<ReportedError>),
 }
 
 impl Rendered {
@@ -94,11 +95,15 @@ impl Rendered {
     }
 
     pub(super) fn is_failed(&self) -> bool {
-        matches!(self.content, ViewContent::Error(_, ErrorCause::Failed(_)))
+        matches!(self.content, ViewContent::Error(_, ErrorCause::Failed(..)))
     }
 
     pub(super) fn has_failed_for(&self, reason: Reason) -> bool {
-        matches!(self.content, ViewContent::Error(_, cause) if cause == ErrorCause::Failed(Some(reason)))
+        matches!(self.content, ViewContent::Error(_, ErrorCause::Failed(own, _)) if own == Some(reason))
+    }
+
+    pub(super) fn reported(&self) -> Option<ReportedError> {
+        if let ViewContent::Error(_, ErrorCause::Failed(_, reported)) = self.content { reported } else { None }
     }
 
     pub(super) fn bytes(&self) -> usize {

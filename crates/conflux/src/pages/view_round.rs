@@ -6,18 +6,19 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::reason::Reason;
 use conflux_core::runtime::{LiveRun, Liveness, Reader, ViewValue};
-use conflux_core::{Failure, RoomName, VIEW_BYTES_MAX, ViewError};
+use conflux_core::{Failure, RoomName, VIEW_BYTES_MAX, ViewError, failure_notes};
 use serde_json::{Value, json};
 
 use crate::api::json::{JsonViews, Principal};
 use crate::base::usage::WorkStopwatch;
 use crate::pages::account::Account;
-use crate::pages::answer::{explained, refusal};
+use crate::pages::answer::{explained, refusal, with_failure_id};
 use crate::pages::caches::Caches;
 use crate::pages::host::{PageHost, WorkClock};
 use crate::pages::pauses::SLOW_TURN;
 use crate::pages::update::{SHORT_VALUE, change};
 use crate::pages::view::{ErrorCause, OpenView, OpenViews, Rendered, ViewContent, ViewKey, ViewRequest, Watch};
+use crate::pages::view_failure::{FinishedView, ReportedError};
 
 /// The maximum total size of one page's view results. The node keeps their last values to compute patches.
 const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
@@ -76,7 +77,7 @@ pub(super) struct ViewRound<'a> {
     pub(super) caches: Caches,
     /// Whether the round reads the tables. Their writer and all other selects then wait for each page.
     holds_tables: bool,
-    host: &'a dyn PageHost,
+    pub(super) host: &'a dyn PageHost,
     /// The changes of the current page. All pages use one buffer.
     pub(super) items: String,
     /// The views of the current page that have read other rooms, now or in their previous run.
@@ -92,7 +93,10 @@ pub(super) struct ViewRound<'a> {
 }
 
 fn failed(reason: Option<Reason>, revealed: Option<&Failure>) -> ViewContent {
-    ViewContent::Error(explained(json!({"code": "failed"}), reason, revealed).to_string(), ErrorCause::Failed(reason))
+    ViewContent::Error(
+        explained(json!({"code": "failed"}), reason, revealed).to_string(),
+        ErrorCause::Failed(reason, None),
+    )
 }
 
 impl<'a> ViewRound<'a> {
@@ -325,18 +329,24 @@ impl<'a> ViewRound<'a> {
                 let is_select =
                     self.holds_tables && *reader == Reader::View && self.state.is_select(room.as_ref(), name);
                 let is_open_select = is_select && view.watch != Watch::Once;
-                let (LiveRun { value, reason, is_shared, trace, rooms, is_trial }, sql_run) = if is_open_select {
-                    self.state.run_open_select(rooms, name, caller, &arguments, view.earlier_run())
-                } else {
-                    (self.state.run_live(rooms, (*reader, name), caller, &arguments, liveness), None)
-                };
+                let ((run, sql_run), notes) = failure_notes::collect(|| {
+                    if is_open_select {
+                        self.state.run_open_select(rooms, name, caller, &arguments, view.earlier_run())
+                    } else {
+                        (self.state.run_live(rooms, (*reader, name), caller, &arguments, liveness), None)
+                    }
+                });
+                let finished = FinishedView { room: room.as_ref(), reader: *reader, name, caller, notes };
+                let earlier = view.sent.as_deref().and_then(Rendered::reported);
+                let reported = finished.report(&run, earlier, &*self.state, self.host);
+                let LiveRun { value, reason, is_shared, trace, rooms, is_trial } = run;
                 if is_trial {
                     return Err(VoidReads(rooms.into()));
                 }
                 // A select that has run once has no reads, so no open select may take its result.
                 let has_no_reads = is_select && !is_open_select;
                 Rendered {
-                    content: render(*reader, name, value, reason, page.account),
+                    content: render(*reader, name, value, reason, reported, page.account),
                     is_shared: is_shared && !has_no_reads,
                     sql_run,
                     trace,
@@ -359,23 +369,31 @@ fn over_limit(account: &dyn Account) -> Arc<Rendered> {
     Rendered::own(failed(Some(Reason::Limit), revealed.as_ref()))
 }
 
-/// Turns the result of a run into what its page gets, and logs a failure.
+/// Turns the result of a run into what its page gets, and logs a failure that has no report.
 fn render(
     reader: Reader,
     name: &str,
     value: Result<ViewValue, ViewError>,
     reason: Option<Reason>,
+    reported: Option<ReportedError>,
     account: &dyn Account,
 ) -> ViewContent {
     let error = match value {
         Ok(value) => return ViewContent::Value(value),
         Err(error) => error,
     };
-    if let ViewError::Failed(failure) = &error {
+    if let ViewError::Failed(failure) = &error
+        && reported.is_none()
+    {
         account.log("user_view", &format!("the {reader} {name:?} failed: {failure}"));
     }
-    let cause = if matches!(error, ViewError::Rejected(_)) { ErrorCause::Rejected } else { ErrorCause::Failed(reason) };
-    ViewContent::Error(refusal(error, reason, account.reveals_errors()).to_string(), cause)
+    let cause = if matches!(error, ViewError::Rejected(_)) {
+        ErrorCause::Rejected
+    } else {
+        ErrorCause::Failed(reason, reported)
+    };
+    let fields = with_failure_id(refusal(error, reason, account.reveals_errors()), reported.map(|it| it.id));
+    ViewContent::Error(fields.to_string(), cause)
 }
 
 #[cfg(test)]

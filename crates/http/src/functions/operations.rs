@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use conflux::activity::EventKind;
 use conflux::failures::FailureId;
-use conflux::pages::{Account, PageQueryError, Pages, Query, Unlimited};
+use conflux::pages::{Account, PageQueryError, Pages, Query, QueryRun, Unlimited};
 use conflux::reason::Reason;
 use conflux::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use conflux::room_kind;
-use conflux::runtime::{LiveRun, Reader};
+use conflux::runtime::Reader;
 use conflux::tables::SqlLane;
 use conflux::{
     CallError, Caller, EffectCall, EffectError, JsonNode, JsonOutcome, JsonPerform, Publisher, RoomName, SIGNAL_LIFE,
@@ -402,11 +402,11 @@ fn read(
     answer.map(|answer| answer.unwrap_or_else(|why| failure("unavailable", &why))).boxed()
 }
 
-fn answer_of_query(run: LiveRun) -> String {
+fn answer_of_query(run: QueryRun) -> String {
     match run.value {
         Ok(result) => value(&result.json()),
         Err(ViewError::Rejected(rejection)) => rejected(&rejection.message, rejection.data.as_ref()),
-        Err(ViewError::Failed(error)) => failed(&error, run.reason, None),
+        Err(ViewError::Failed(error)) => failed(&error, run.reason, run.failure_id),
         Err(error) => failure("failed", &error.to_string()),
     }
 }

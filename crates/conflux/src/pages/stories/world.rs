@@ -11,6 +11,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::api::json::{JsonState, JsonViews, StateVersion};
+use crate::base::failures::{FailureId, NewFailure};
 use crate::base::usage::WorkStopwatch;
 use crate::pages::account::Account;
 use crate::pages::borrowing::BorrowedTables;
@@ -69,6 +70,10 @@ impl PageHost for World {
 
     fn count_view(&self, _: Option<&RoomName>, _: &str, is_granted: bool) {
         self.facts().granted += if is_granted { 1 } else { -1 };
+    }
+
+    fn report_failure(&self, failure: NewFailure) -> FailureId {
+        panic!("the views of stories have no bugs: {failure:?}")
     }
 }
 

@@ -37,7 +37,9 @@ async fn a_user_receives_no_secret_action_failure_or_index() {
     let mut anna = Page::of(cluster.ports[1], "anna").await;
     assert_eq!(anna.view(1, "mine", json!([])).await, json!({"id": 1, "value": []}));
     for (id, name) in [(2, "broken"), (4, "padded")] {
-        assert_eq!(anna.view(id, name, json!([])).await, json!({"id": id, "error": {"code": "failed"}}));
+        let item = anna.view(id, name, json!([])).await;
+        let failure_id = item["error"]["id"].as_str().expect("the failure has an id");
+        assert_eq!(item, json!({"id": id, "error": {"code": "failed", "id": failure_id}}));
     }
     assert_eq!(anna.view(3, "nothing", json!([])).await["error"], json!({"code": "failed", "reason": "unknown_view"}));
     // Another user's action changes none of her views, so she gets nothing.
