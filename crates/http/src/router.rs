@@ -116,6 +116,7 @@ fn routes() -> Vec<Route> {
         ("/inspect/signatures", Need::READ, get(history::signatures)),
         ("/inspect/dry-run", Need::PERFORM, post(history::dry_run)),
         ("/inspect/failures", Need::READ, get(failures::list)),
+        ("/inspect/functions", Need::READ, get(metrics::functions)),
         ("/inspect/activity", Need::ADMIN, get(vitals::activity)),
         ("/members", Need::STATUS, get(admin::members)),
         ("/members", Need::ADMIN, post(admin::change)),

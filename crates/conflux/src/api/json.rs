@@ -29,6 +29,7 @@ use crate::archive::room_export::RoomExport;
 use crate::base::activity::Activity;
 use crate::base::clock::WallClock;
 use crate::base::failures::{FailureId, FailureList, FailureQuery, FunctionType};
+use crate::base::function_runs::FunctionList;
 use crate::calls::cluster_time::ClusterTime;
 use crate::node::clocks::TimeReset;
 use crate::node::export::{CompactError, Compacted, TakeError};
@@ -442,6 +443,9 @@ pub trait JsonUsers: Send + Sync {
 
     /// Returns the matching reports of all members.
     fn failures(&self, query: FailureQuery) -> BoxFuture<'static, FailureList>;
+
+    /// Returns the runs of each function on all members.
+    fn functions(&self) -> BoxFuture<'static, FunctionList>;
 
     /// Sets the time limits of the kinds of effects that have none in the node's options.
     fn declare_effect_timeouts(&self, timeouts: BTreeMap<String, Duration>);

@@ -21,6 +21,7 @@ use crate::api::json_views::StateViews;
 use crate::api::node::Node;
 use crate::base::activity::Activity;
 use crate::base::failures::{FailureList, FailureQuery};
+use crate::base::function_runs::FunctionList;
 use crate::calls::call_queue::Sender;
 use crate::calls::held::Group;
 use crate::calls::outcome::{CallAnswer, NotRun, PerformError};
@@ -126,7 +127,7 @@ impl<C: Container> JsonUsers for Node<C> {
         };
         on_changes(changed.as_deref(), &|page| store.sessions().last_of_page(page));
         drop(store);
-        Box::new(StateViews::new(all, version, self.core().usage.clone(), None))
+        Box::new(StateViews::new(all, version, self.core(), None))
     }
 
     fn tables(&self) -> &Arc<Tables> {
@@ -136,7 +137,7 @@ impl<C: Container> JsonUsers for Node<C> {
     fn views_of_tables(&self, reading: Reading) -> Box<dyn JsonViews> {
         let (state, version) = reading.state();
         let all = state.downcast_ref::<AllRooms<C>>().expect("the tables belong to this node").clone();
-        Box::new(StateViews::new(all, version, self.core().usage.clone(), Some(reading)))
+        Box::new(StateViews::new(all, version, self.core(), Some(reading)))
     }
 
     fn views_for(&self, room: Option<&RoomName>, name: &str) -> BoxFuture<'static, Box<dyn JsonViews>> {
@@ -212,6 +213,11 @@ impl<C: Container> JsonUsers for Node<C> {
     fn failures(&self, query: FailureQuery) -> BoxFuture<'static, FailureList> {
         let node = self.core().node.clone();
         async move { inspection::failures(&node, query).await }.boxed()
+    }
+
+    fn functions(&self) -> BoxFuture<'static, FunctionList> {
+        let node = self.core().node.clone();
+        async move { inspection::functions(&node).await }.boxed()
     }
 
     fn declare_effect_timeouts(&self, timeouts: BTreeMap<String, Duration>) {

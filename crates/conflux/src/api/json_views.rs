@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::time::Duration;
 
 use conflux_core::addressing::kinds;
 use conflux_core::reason::Reason;
@@ -15,8 +16,9 @@ use tokio::time::Instant;
 use crate::api::json::{JsonState, JsonViews, StateVersion};
 use crate::api::json_node::{comparable, unprintable};
 use crate::base::failures::FunctionType;
-use crate::base::function_runs::FunctionName;
+use crate::base::function_runs::{FunctionName, FunctionRuns, Outcome};
 use crate::base::usage::{Usage, WorkStopwatch};
+use crate::node::core::Core;
 use crate::replica::rooms::rooms_sleep;
 use crate::replica::viewing::Viewing;
 use crate::tables::{BEHIND, EarlierRun, Reading, RecordedRun, SelectLife, SelectRequest, Selected};
@@ -27,6 +29,7 @@ pub(super) struct StateViews<C: Container> {
     users: Users<C::State, C::Method>,
     version: StateVersion,
     usage: Arc<Usage>,
+    runs: FunctionRuns,
     /// The tables, if they have the rows of this state.
     tables: Option<RefCell<Reading>>,
     /// See [`JsonViews::set_source`].
@@ -34,9 +37,11 @@ pub(super) struct StateViews<C: Container> {
 }
 
 impl<C: Container> StateViews<C> {
-    pub(super) fn new(all: AllRooms<C>, version: StateVersion, usage: Arc<Usage>, tables: Option<Reading>) -> Self {
+    pub(super) fn new(all: AllRooms<C>, version: StateVersion, core: &Core, tables: Option<Reading>) -> Self {
+        let usage = core.usage.clone();
+        let runs = core.node.activity.runs.clone();
         let tables = tables.map(RefCell::new);
-        StateViews { users: all.container.users(), rooms: Viewing::new(all), version, usage, tables, source: 0 }
+        StateViews { users: all.container.users(), rooms: Viewing::new(all), version, usage, runs, tables, source: 0 }
     }
 
     /// Runs a select: its function, and then its SQL.
@@ -57,6 +62,7 @@ impl<C: Container> StateViews<C> {
             SelectLife::Open(_) => Liveness::Live(Some(&short_text)),
         };
         let recorded = Cell::new(None);
+        let took = Cell::new(None);
         let run = self.rooms.run((own_room, ahead), |state| {
             recorded.set(None);
             let Some(tables) = &self.tables else {
@@ -80,9 +86,12 @@ impl<C: Container> StateViews<C> {
                     }
                 };
             }
-            self.count_run(begun, room, &self.label(own_room, name));
+            took.set(Some(self.record_usage(begun, room, &self.label(own_room, name))));
             run
         });
+        if let Some(took) = took.get() {
+            self.count_run(FunctionType::Select, own_room, name, &run, took);
+        }
         (run, recorded.into_inner())
     }
 
@@ -92,7 +101,8 @@ impl<C: Container> StateViews<C> {
         if needs_one { self.users.stand_in(name) } else { None }
     }
 
-    fn count_run(&self, begun: WorkStopwatch, room: Option<&RoomName>, label: &SmolStr) {
+    /// Adds the time since `begun` to the busiest views and rooms, and returns it.
+    fn record_usage(&self, begun: WorkStopwatch, room: Option<&RoomName>, label: &SmolStr) -> Duration {
         let now = WorkStopwatch::start();
         let took = begun.until(now);
         self.usage.record(now.at, |period| {
@@ -101,9 +111,32 @@ impl<C: Container> StateViews<C> {
                 period.rooms.add(room, took);
             }
         });
+        took
     }
 
-    /// Returns the name under which a view's runs are counted. Several kinds may have a view of the same name.
+    /// Counts the last run for a request. Any earlier one has missed a sleeping room, and was discarded.
+    fn count_run(
+        &self,
+        function_type: FunctionType,
+        room: Option<&RoomName>,
+        name: &str,
+        run: &LiveRun,
+        took: Duration,
+    ) {
+        // A page can name a view of another kind. A select that is behind runs again once the tables are current.
+        if run.is_trial || matches!(run.reason, Some(Reason::UnknownView | Reason::UnknownKind | Reason::Behind)) {
+            return;
+        }
+        let outcome = match run.value {
+            Ok(_) => Outcome::Done,
+            Err(ViewError::Rejected(_)) => Outcome::Rejected,
+            Err(ViewError::Failed(_)) => Outcome::Failed,
+        };
+        let function = FunctionName::in_room(&*self.rooms.all.container, room, name);
+        self.runs.lock().add(function_type, function, outcome, took);
+    }
+
+    /// Returns the name under which a view is listed among the busiest. Several kinds may have a view of the same name.
     fn label(&self, room: Option<&RoomName>, name: &str) -> SmolStr {
         match room.filter(|_| !kinds(&*self.rooms.all.container).is_empty()) {
             Some(room) => SmolStr::from_iter([room.kind(), ".", name]),
@@ -128,15 +161,20 @@ impl<C: Container> JsonViews for StateViews<C> {
         if reader == Reader::View && self.is_select(room, name) {
             return self.select((room, ahead), name, caller, arguments, SelectLife::Once).0;
         }
-        self.rooms.run((room, ahead), |state| {
+        let took = Cell::new(None);
+        let run = self.rooms.run((room, ahead), |state| {
             let begun = WorkStopwatch::start();
             let run = self.users.run_live(room, (reader, name), state, caller, arguments, liveness);
             // A page can send any name.
             if reader == Reader::View && self.users.views().any(|view| view == name) {
-                self.count_run(begun, room, &self.label(room, name));
+                took.set(Some(self.record_usage(begun, room, &self.label(room, name))));
             }
             run
-        })
+        });
+        if let Some(took) = took.get() {
+            self.count_run(FunctionType::View, room, name, &run, took);
+        }
+        run
     }
 
     fn run_open_select(

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::base::failures::{FailureList, FailureQuery};
+use crate::base::function_runs::{CountedFunction, FunctionList};
 use crate::node::handle::Handle;
 use crate::wire::{Arrival, kind};
 
@@ -22,6 +23,8 @@ const PATIENCE_MIN: Duration = Duration::from_secs(1);
 enum Inspection {
     /// The answer is a [`FailureList`].
     Failures(FailureQuery),
+    /// The answer is a list of [`CountedFunction`].
+    Functions,
 }
 
 /// The answers of the other members.
@@ -42,10 +45,19 @@ pub(crate) async fn failures(node: &Handle, query: FailureQuery) -> FailureList 
     list
 }
 
+/// Returns the runs of each function on all members.
+pub(crate) async fn functions(node: &Handle) -> FunctionList {
+    let MemberAnswers { answers, missing } = ask_others::<Vec<CountedFunction>>(node, &Inspection::Functions).await;
+    let mut functions = node.activity.runs.read();
+    functions.extend(answers.into_iter().flatten());
+    FunctionList::sum(functions, missing)
+}
+
 pub(super) fn answer(node: &Handle, arrival: Arrival) {
     let Some(reply) = arrival.reply else { return };
     match plain_json::from_slice::<Inspection>(&arrival.body) {
         Ok(Inspection::Failures(query)) => reply.send(encoded(&node.activity.failures.list(&query))),
+        Ok(Inspection::Functions) => reply.send(encoded(&node.activity.runs.read())),
         Err(_) => reply.refuse("the request is unknown to this release"),
     }
 }

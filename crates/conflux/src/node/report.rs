@@ -189,6 +189,7 @@ impl Core {
             is_wake_failing: self.proposer.is_wake_failing.load(Ordering::Relaxed),
             is_presence_failing: self.proposer.is_presence_failing.load(Ordering::Relaxed),
             busiest: self.usage.busiest(Instant::now()),
+            functions: self.node.activity.runs.read(),
             rooms: self.node.published.news_now().rooms,
             rooms_asleep: self.node.published.news_now().rooms_asleep,
             rooms_max: self.node.options.settings.rooms_max(),

@@ -1,17 +1,20 @@
-//! Metrics in the Prometheus text format.
+//! Metrics in the Prometheus text format, and those of functions also as JSON.
 
 use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use conflux::function_runs::{CountedFunction, FunctionList};
 use conflux::metrics::{Busiest, Distribution, EffectMetrics, LogMetrics, TroubleKind};
 use conflux::{Metrics, Role};
+use serde_json::{Value, json};
 
 use crate::context::AppState;
 use crate::context::counters::Counters;
-use crate::protocol::refusals;
+use crate::protocol::{refusals, response};
 use crate::server::resources::{self, Memory};
 
 /// `GET /metrics`.
@@ -21,6 +24,29 @@ pub(crate) async fn metrics(State(app): State<Arc<AppState>>) -> impl IntoRespon
         more(&mut text);
     }
     ([("content-type", "text/plain; version=0.0.4; charset=utf-8"), ("cache-control", "no-store")], text)
+}
+
+/// `GET /inspect/functions`: sums the runs of each function over all members.
+pub(crate) async fn functions(State(app): State<Arc<AppState>>) -> impl IntoResponse {
+    let list = match app.node.users() {
+        Some(users) => users.functions().await,
+        None => FunctionList::default(),
+    };
+    let functions = Vec::from_iter(list.functions.iter().map(function_json));
+    response::value(StatusCode::OK, &json!({"functions": functions, "missing": list.missing}))
+}
+
+fn function_json(CountedFunction { function_type, function, runs, .. }: &CountedFunction) -> Value {
+    json!({
+        "type": function_type,
+        "function": function,
+        "done": runs.done,
+        "rejected": runs.rejected,
+        "failed": runs.failed,
+        "seconds": runs.time.as_secs_f64(),
+        "p50_seconds": runs.quantile(0.5).as_secs_f64(),
+        "p99_seconds": runs.quantile(0.99).as_secs_f64(),
+    })
 }
 
 /// Renders a node's metrics in the Prometheus text format, for an application's own metrics endpoint.
@@ -33,6 +59,7 @@ pub fn metrics_text(metrics: &Metrics) -> String {
     render_effects(&mut out, &metrics.effects);
     render_jobs(&mut out, metrics);
     render_busiest(&mut out, &metrics.busiest);
+    render_functions(&mut out, &metrics.functions);
     render_below(&mut out, metrics);
     out.text
 }
@@ -266,6 +293,23 @@ fn render_busiest(out: &mut Exposition, busiest: &Busiest) {
     }
 }
 
+/// Renders the outcomes and the durations of each function that has run.
+fn render_functions(out: &mut Exposition, functions: &[CountedFunction]) {
+    out.family("conflux_function_runs_total", "counter", "Runs of the application's functions, by outcome.");
+    for CountedFunction { function_type, function, runs, .. } in functions {
+        // An outcome has its series before it first occurs, because Prometheus sees no increase in a series' first sample.
+        for (outcome, count) in [("done", runs.done), ("rejected", runs.rejected), ("failed", runs.failed)] {
+            let labels = [("type", function_type.name()), ("function", function.as_str()), ("outcome", outcome)];
+            out.sample("conflux_function_runs_total", &labels, count);
+        }
+    }
+    out.family("conflux_function_seconds", "histogram", "How long each run of a function took.");
+    for CountedFunction { function_type, function, runs, .. } in functions {
+        let labels = [("type", function_type.name()), ("function", function.as_str())];
+        out.buckets("conflux_function_seconds", &labels, &runs.durations(), MICROS);
+    }
+}
+
 /// Renders disk, snapshot and connection metrics.
 fn render_below(out: &mut Exposition, metrics: &Metrics) {
     if let Some(disk) = &metrics.disk {
@@ -333,19 +377,25 @@ impl Exposition {
         self.sample(name, &[], value);
     }
 
-    /// Writes a histogram. Bounds and sum are divided by `per_unit`, for example to turn microseconds into seconds.
-    #[expect(clippy::cast_precision_loss, reason = "only sums beyond 2^53 microseconds lose any")]
     fn histogram(&mut self, name: &str, help: &str, values: &Distribution, per_unit: f64) {
         self.family(name, "histogram", help);
+        self.buckets(name, &[], values, per_unit);
+    }
+
+    /// Writes the samples of a histogram. Bounds and sum are divided by `per_unit`, for example to turn microseconds into seconds.
+    #[expect(clippy::cast_precision_loss, reason = "only sums beyond 2^53 microseconds lose any")]
+    fn buckets(&mut self, name: &str, labels: &[(&str, &str)], values: &Distribution, per_unit: f64) {
         let bucket = format!("{name}_bucket");
         let mut below = 0;
         for (nth, count) in values.counts.iter().enumerate() {
             below += count;
             let bound = values.bounds.get(nth).map(|bound| (*bound as f64 / per_unit).to_string());
-            self.sample(&bucket, &[("le", bound.as_deref().unwrap_or("+Inf"))], below);
+            let mut labels = labels.to_vec();
+            labels.push(("le", bound.as_deref().unwrap_or("+Inf")));
+            self.sample(&bucket, &labels, below);
         }
-        self.sample(&format!("{name}_sum"), &[], values.sum as f64 / per_unit);
-        self.sample(&format!("{name}_count"), &[], below);
+        self.sample(&format!("{name}_sum"), labels, values.sum as f64 / per_unit);
+        self.sample(&format!("{name}_count"), labels, below);
     }
 
     fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {

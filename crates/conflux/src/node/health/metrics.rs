@@ -8,6 +8,7 @@ use conflux_core::{Index, NodeName};
 use serde::{Deserialize, Serialize};
 
 use crate::base::activity::ServerStatus;
+use crate::base::function_runs::CountedFunction;
 use crate::base::histogram::Histogram;
 pub use crate::base::histogram::{COUNT_BOUNDS, Distribution, TIME_BOUNDS_US};
 pub use crate::base::usage::{Busiest, Busy, Runs};
@@ -58,6 +59,8 @@ pub struct Metrics {
     pub is_presence_failing: bool,
     /// The rooms, methods and views that took the most time on this node recently.
     pub busiest: Busiest,
+    /// The runs of the application's functions on this node. Only the leader runs methods and timers.
+    pub functions: Vec<CountedFunction>,
     /// The number of rooms in the committed state, or `None` if the container has no rooms.
     pub rooms: Option<usize>,
     /// The number of those rooms that sleep.
@@ -184,6 +187,7 @@ impl Metrics {
             is_wake_failing: false,
             is_presence_failing: false,
             busiest: Busiest::default(),
+            functions: Vec::new(),
             rooms: None,
             rooms_asleep: 0,
             rooms_max: usize::MAX,
