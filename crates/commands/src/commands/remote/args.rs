@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use conflux_core::RoomName;
 
 use super::each::EachOptions;
+use super::failures::FailureOptions;
 use super::freshness::Freshness;
 use super::history::DiffOptions;
 use super::import::ImportOptions;
@@ -141,6 +142,18 @@ With --from, no node is asked. Each room that a call has changed then has a line
 {AT_HELP}
 {STATUS_HELP}"))]
     Log(LogOptions),
+    /// List the recent failures of all members, or show one with its stack
+    #[command(after_help = format!("\
+Examples:
+  conflux failures
+  conflux failures 7f3a9c01d2e4b856        the failure whose id a page has shown
+  conflux failures --caller u1 --json
+
+Prints a line per failure, oldest first: id, time (UTC), node, type, function, room, caller and message. Nodes keep their
+reports in memory. If no member remembers an ID, the command searches the log of calls, and exits with 1 if that lacks it too.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Failures(FailureOptions),
     /// Show how the states at two indexes differ
     #[command(after_help = format!("\
 Examples:

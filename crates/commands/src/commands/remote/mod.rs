@@ -5,6 +5,7 @@ mod download;
 mod each;
 mod exit_status;
 mod export;
+mod failures;
 mod freshness;
 mod history;
 mod holds;
@@ -57,18 +58,22 @@ const ROOMS_PER_REQUEST: usize = 1000;
 
 /// Runs a command. `name` is the program's name.
 pub(crate) fn run(name: &str, command: RemoteCommand) -> Result<Exit, Refusal> {
-    use RemoteCommand::{Diff, Log, Methods, Provisional, Rooms, State, Status, Watch};
+    use RemoteCommand::{Diff, Failures, Log, Methods, Provisional, Rooms, State, Status, Watch};
     let is_endless = matches!(command, Watch { .. } | Status { watch: true, .. })
         || matches!(&command, Log(options) if options.follow);
     // For read-only commands, a reader that stops early is a success. For others the whole output matters, as in `dev`.
     let only_reads = is_endless
         || matches!(&command, RemoteCommand::Sql(options) if options.output.is_none())
-        || matches!(command, State { .. } | Provisional { .. } | Methods { .. } | Rooms { .. } | Log(_) | Diff(_));
+        || matches!(
+            command,
+            State { .. } | Provisional { .. } | Methods { .. } | Rooms { .. } | Log(_) | Diff(_) | Failures(_)
+        );
     if is_endless {
         end_with_the_reader();
     }
-    let shows_data = matches!(command, State { .. } | Provisional { .. } | Watch { .. } | Log(_) | Diff(_))
-        || matches!(&command, RemoteCommand::Sql(options) if options.statement.is_some());
+    let shows_data =
+        matches!(command, State { .. } | Provisional { .. } | Watch { .. } | Log(_) | Diff(_) | Failures(_))
+            || matches!(&command, RemoteCommand::Sql(options) if options.statement.is_some());
     if shows_data {
         git::ignore_output();
     }
@@ -104,6 +109,7 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
             current_state(name, &at, room.as_ref(), freshness)
         }
         RemoteCommand::Log(options) => options.run(),
+        RemoteCommand::Failures(options) => options.run(),
         RemoteCommand::Diff(options) => options.run(),
         RemoteCommand::Provisional { at } => show_state(&at.client()?.provisional()?),
         RemoteCommand::Watch { from, room, at } => watch(&at.client_in(room.as_ref())?, from.map(Index)),
