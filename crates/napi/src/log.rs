@@ -1,9 +1,10 @@
-//! Prints the warnings of the HTTP servers, the limits that delay calls, and the refusals between nodes. End users do not
-//! learn why they were refused or delayed, so only this log has the reason.
+//! Prints the warnings of the HTTP servers, the reports of failures, the limits that delay calls, and the refusals between
+//! nodes. End users do not learn why they were refused or delayed, so only this log has the reason.
 
 use std::fmt;
 use std::io::Write as _;
 
+use conflux::failures::FAILURES_TARGET;
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -19,7 +20,8 @@ struct Stderr;
 impl Subscriber for Stderr {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let is_warning = metadata.target().starts_with("conflux_http") && *metadata.level() <= Level::WARN;
-        metadata.is_event() && (is_warning || matches!(metadata.target(), "conflux::limits" | "conflux::refusals"))
+        let is_listed = matches!(metadata.target(), "conflux::limits" | "conflux::refusals" | FAILURES_TARGET);
+        metadata.is_event() && (is_warning || is_listed)
     }
 
     fn event(&self, event: &Event<'_>) {

@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use conflux::failures::FAILURES_TARGET;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
+use crate::ui::failure_lines;
 use crate::ui::output::{is_log, tell};
 
 const CONSOLE: &str = "conflux_script::console";
@@ -146,6 +148,12 @@ impl Subscriber for Stderr {
         if matches!(event.metadata().target(), UPGRADES | SLEEP | LIMITS) && !is_log() {
             return;
         }
+        if event.metadata().target() == FAILURES_TARGET && !is_log() {
+            if let Some(text) = failure_lines::text_of(event) {
+                tell!("{text}");
+            }
+            return;
+        }
         let mut line = LogLine::default();
         event.record(&mut line);
         if let Some(observe) = OBSERVER.get()
@@ -160,9 +168,9 @@ impl Subscriber for Stderr {
         if let Some(write) = DIVERTED.get() {
             return write(&line);
         }
-        // Never suppress a script's repeated console output.
+        // Never suppress a script's repeated console output. The node limits its reports itself.
         let shown = match event.metadata().target() {
-            CONSOLE => Some(line),
+            CONSOLE | FAILURES_TARGET => Some(line),
             _ => self.repeats.sum_up(line, Instant::now()),
         };
         if let Some(line) = shown {

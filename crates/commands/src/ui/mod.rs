@@ -2,6 +2,7 @@
 
 pub(crate) mod columns;
 pub(crate) mod exit;
+pub(crate) mod failure_lines;
 pub(crate) mod json;
 pub(crate) mod log;
 pub(crate) mod output;

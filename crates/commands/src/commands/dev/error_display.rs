@@ -9,6 +9,7 @@ use conflux_http::users::{Overlay, OverlayEvent, ShownError};
 use tracing::Level;
 
 use crate::ui::exit::Refusal;
+use crate::ui::failure_lines::shows_script_stacks;
 use crate::ui::log::{Repeats, ScriptEvent, observe_scripts};
 use crate::ui::output::tell;
 use crate::ui::text::shortened;
@@ -104,7 +105,7 @@ impl ErrorDisplay {
     fn show_failure(&self, at: &str, message: &str, frames: &str, code: &str) {
         let frames = Vec::from_iter(frames.lines().map(str::to_owned));
         // The caller of the failed call learns the innermost location anyway.
-        if frames.len() > 1 {
+        if frames.len() > 1 && !shows_script_stacks() {
             let text = format!("{message}\n    at {}", frames.join("\n    at "));
             if let Some(text) = self.repeats.sum_up(text, Instant::now()) {
                 tell!("{text}");

@@ -45,6 +45,7 @@ use crate::local_cluster::names::name_of;
 use crate::local_cluster::resources::{Ground, NodeOptions};
 use crate::process::interrupt::Interrupt;
 use crate::ui::exit::{Exit, Refusal};
+use crate::ui::failure_lines;
 use crate::ui::output::{say, tell};
 use crate::ui::progress::ProgressDisplay;
 
@@ -138,6 +139,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         data_migration::enough(data, size)?;
     }
     let mut http = DevHttp::bind(http, size, &factory, private, effects.server.clone()).await?;
+    failure_lines::show_for_development(http.users.is_some());
     if let Some(edits) = &edits {
         http.show_in_pages(edits.display.overlay.clone());
     }
