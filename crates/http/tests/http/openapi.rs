@@ -255,6 +255,7 @@ async fn responses_match_the_documented_set_exactly() {
     for (path, queries) in [
         ("/inspect/history", &["", "x=1"][..]),
         ("/inspect/signatures", &["", "x=1"]),
+        ("/inspect/failures", &["", "id=x", "limit=0"]),
         ("/inspect/log", &["", "x=1", "room=r1", "after=nonsense"]),
         ("/state", &["index=1", "index=9"]),
         ("/inspect/diff", &["from=0&to=1", "from=0&to=9", "from=0", "room=r1"]),

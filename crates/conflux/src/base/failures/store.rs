@@ -30,11 +30,11 @@ const STACK_BYTES_MAX: usize = 4000;
 const REPORTS_PER_SECOND: u32 = 10;
 const REPORTS_BURST: u32 = 2 * REPORTS_PER_SECOND;
 
-/// The lines of one function take at most 11 MB a day.
+/// The lines of one function take at most 11 MB a day, after the first burst.
 const FUNCTION_LOG_BYTES_PER_SECOND: u32 = 125;
 const FUNCTION_LOG_BYTES_BURST: u32 = 256 << 10;
 
-/// The lines of all functions take at most 89 MB a day.
+/// The lines of all functions take at most 86 MB a day, after the first burst.
 const LOG_BYTES_PER_SECOND: u32 = 1000;
 const LOG_BYTES_BURST: u32 = 2 << 20;
 
