@@ -9,6 +9,20 @@ pub struct EffectError {
     pub(crate) message: String,
     pub(crate) is_permanent: bool,
     pub(crate) retry_after: Option<Duration>,
+    pub(crate) origin: EffectErrorOrigin,
+}
+
+/// The facts about an error that only its report needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum EffectErrorOrigin {
+    /// JavaScript has thrown it. This message also has the error's name.
+    Thrown {
+        message: Box<str>,
+        stack: Option<Box<str>>,
+    },
+    /// The application has no function for the effect's kind.
+    UnknownKind,
+    Other,
 }
 
 impl EffectError {
@@ -16,7 +30,7 @@ impl EffectError {
     pub fn retry(message: impl ToString) -> EffectError {
         let mut message = message.to_string();
         message.truncate(message.floor_char_boundary(1024));
-        EffectError { message, is_permanent: false, retry_after: None }
+        EffectError { message, is_permanent: false, retry_after: None, origin: EffectErrorOrigin::Other }
     }
 
     /// Like [`retry`](Self::retry), but no effect of this kind is attempted for `pause`, which is capped at one hour.
@@ -33,6 +47,20 @@ impl EffectError {
     #[doc(hidden)]
     pub fn unusable_result(why: impl std::fmt::Display) -> EffectError {
         EffectError::permanent(format!("{}: {why}", conflux_core::mutation::UNUSABLE_RESULT))
+    }
+
+    /// Like [`retry`](Self::retry), for a kind that the application has not declared.
+    #[doc(hidden)]
+    pub fn unknown_kind(message: impl ToString) -> EffectError {
+        EffectError { origin: EffectErrorOrigin::UnknownKind, ..EffectError::retry(message) }
+    }
+
+    /// Adds the message and the stack that the report of an error from JavaScript has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn thrown_as(self, message: String, stack: Option<String>) -> EffectError {
+        let origin = EffectErrorOrigin::Thrown { message: message.into(), stack: stack.map(String::into_boxed_str) };
+        EffectError { origin, ..self }
     }
 
     /// Returns whether the error ends the effect.

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use conflux::failures::{FailureQuery, FunctionType};
 use conflux::{EffectCall, EffectError, EffectOutcome, MemoryChannel, MemoryDisk, Node, NodeBuilder, Rooms, restore};
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -190,4 +191,24 @@ async fn a_restored_backup_sends_nothing_until_its_generation_is_released() {
     let released = open(generation).await.unwrap();
     assert_eq!(outcomes(&released, "a").await, [EffectOutcome::Result("hello".into())]);
     released.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_attempt_counts_and_a_repeated_error_is_reported_once() {
+    let receiver = Receiver::default();
+    let nodes = three(&MemoryChannel::new(), |builder| receiver.attach(builder)).await;
+    perform(&nodes[0], "a", send("mail", "down")).await.unwrap();
+    perform(&nodes[0], "b", send("mail", "hello")).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+
+    let leader: &dyn conflux::JsonNode = &nodes[leading(&nodes)];
+    let activity = leader.users().unwrap().activity();
+    let counted = activity.runs.read().into_iter().find(|it| it.function_type == FunctionType::Effect).unwrap();
+    assert_eq!((counted.function.as_str(), counted.runs.done), ("mail", 1));
+    assert!(counted.runs.failed >= 3, "{counted:?}");
+    let mut reports = activity.failures.list(&FailureQuery::default()).failures;
+    reports.retain(|report| report.function_type == FunctionType::Effect);
+    let [report] = &reports[..] else { panic!("{reports:?}") };
+    assert_eq!((&*report.function, report.room.as_deref(), &*report.message), ("mail", Some("a"), "no route"));
+    close(&nodes).await;
 }

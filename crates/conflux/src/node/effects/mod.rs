@@ -4,6 +4,7 @@
 //! calls. Nothing here is durable: the next leader finds the open effects in the state.
 
 mod queue;
+mod reports;
 mod turns;
 
 use std::collections::BTreeMap;
@@ -32,14 +33,13 @@ use crate::node::effect_call::{
 };
 use crate::node::effect_error::EffectError;
 use crate::node::effects::queue::{EffectQueue, StartedAttempt};
+use crate::node::effects::reports::record_attempt;
 use crate::node::handle::Handle;
 use crate::signals::Publisher;
 
 pub(crate) use queue::{EffectAttempts, Finished};
+pub(crate) use reports::UNKNOWN_KIND;
 pub(crate) use turns::Ticket;
-
-/// The kind under which the metrics count an effect without a valid kind, and a list of effects that cannot be read.
-pub(crate) const UNKNOWN_KIND: &str = "(unknown)";
 
 /// The status warning follows the queue with at most this delay.
 const NOTICE_PAUSE: Duration = Duration::from_millis(250);
@@ -300,7 +300,9 @@ impl EffectRunner {
                     let others = std::iter::from_fn(|| attempts.next().now_or_never().flatten());
                     let mut queue = self.lock();
                     for (begun, result) in std::iter::once(first).chain(others) {
-                        queue.end(begun, result, self.now());
+                        let now = self.now();
+                        record_attempt(&self.node.activity, &begun, &result, queue.last_error(&begun), now);
+                        queue.end(begun, result, now);
                     }
                     self.set_next_work(None);
                 }

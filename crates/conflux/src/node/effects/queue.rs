@@ -24,10 +24,10 @@ const SUSPENDED_PAUSE: Duration = Duration::from_millis(250);
 /// An attempt in progress.
 pub(super) struct StartedAttempt {
     ticket: Ticket,
-    kind: Arc<str>,
-    room: Option<RoomName>,
+    pub(super) kind: Arc<str>,
+    pub(super) room: Option<RoomName>,
     place: AttemptSlot,
-    at: Instant,
+    pub(super) at: Instant,
 }
 
 /// An effect whose outcome is ready to be recorded.
@@ -333,6 +333,11 @@ impl EffectQueue {
     /// Returns whether an effect was removed during its attempt since the last call.
     pub(super) fn take_has_orphans(&mut self) -> bool {
         std::mem::take(&mut self.has_orphans)
+    }
+
+    /// Returns the error of the attempt before this one.
+    pub(super) fn last_error(&self, begun: &StartedAttempt) -> Option<&str> {
+        self.entries.get(&begun.ticket)?.last_error.as_deref()
     }
 
     /// Returns whether the effect of an attempt is still open.
