@@ -7,6 +7,7 @@
 //     server.js job FILE MEGABYTES     runs one job for the process of `run`, as `server-jobs.js` describes
 //     server.js try FILE MEGABYTES     loads the file for the process of `watch`, and sends it the error
 
+const { AsyncLocalStorage } = require('node:async_hooks')
 const { fork } = require('node:child_process')
 const fs = require('node:fs')
 const Module = require('node:module')
@@ -14,6 +15,7 @@ const path = require('node:path')
 const { setTimeout: sleep } = require('node:timers/promises')
 const { pathToFileURL } = require('node:url')
 const { Worker } = require('node:worker_threads')
+const { printHookError } = require('../lib/failure-hook')
 const { checkedServer, connectToNode } = require('../lib/server')
 const { correctDate } = require('./server-date')
 const { built, found, prepared } = require('./server-files')
@@ -79,15 +81,29 @@ const isLateClose = (error) =>
   /is already closed/.test(error.message) &&
   !/\n +at (?!.*node:)/.test(error.stack)
 
-/** Ends the process after an uncaught error, unless the application handles those itself. @param {unknown} error */
-function onUncaught(error) {
+/**
+ * Has a value in all work that `onFailure` has started, such as a request that it does not await.
+ *
+ * @type {AsyncLocalStorage<true>}
+ */
+const insideHook = new AsyncLocalStorage()
+
+/**
+ * Ends the process after an uncaught error, unless the application handles those itself, or `onFailure` has caused it.
+ *
+ * @param {unknown} error
+ * @param {(error: unknown) => void} announceCrash
+ */
+function onUncaught(error, announceCrash) {
   if (isLateClose(error) || process.listenerCount('uncaughtException') > 1) return
+  if (insideHook.getStore()) return printHookError(error)
   console.error(error)
+  announceCrash(error)
   exit(1)
 }
 
 /**
- * Makes effects print each new error with its stack. The node keeps only the message, and reports only the first effect that is stuck.
+ * Makes effects print each new error with its stack, which is easier to read in a terminal than the line of its report.
  *
  * @param {Record<string, (...args: any[]) => unknown>} effects
  */
@@ -191,17 +207,26 @@ async function run(entry, megabytes, watches) {
   // A terminal or systemd sends these to the node, too, which ends this process after the requests in progress.
   for (const signal of ['SIGINT', 'SIGHUP', 'SIGTERM']) process.on(signal, () => {})
   guard(megabytes, '--server-memory')
-  process.on('uncaughtException', onUncaught)
-  const { serve } = connectToNode(invitation, () => exit(0), correctDate)
+  const { serve, announceCrash } = connectToNode(invitation, () => exit(0), correctDate)
+  process.on('uncaughtException', (error) => onUncaught(error, announceCrash))
   const watch = watches ? watchEdits() : () => {}
   try {
     const server = checkedServer((await load(entry, watch)).module)
-    serve(watches ? { ...server, effects: withPrintedErrors(server.effects) } : server)
+    const { effects, onFailure } = server
+    serve({
+      ...server,
+      effects: watches ? withPrintedErrors(effects) : effects,
+      onFailure: onFailure && ((failure) => insideHook.run(true, onFailure, failure)),
+      isQuiet: !watches,
+    })
   } catch (/** @type {any} */ error) {
     for (const file of [entry, ...(error?.files ?? [])]) watch(file)
     const described = error?.code === 'invalid' ? error.message : error
     console.error('cannot be loaded: %s', described)
-    if (!watches) process.exit(1)
+    if (!watches) {
+      announceCrash(error)
+      process.exit(1)
+    }
     void restartWhenFixed(entry, megabytes, messageOf(error))
     const fetch = () =>
       new Response(`${path.basename(entry)} cannot be loaded: ${described}`, { status: 500 })

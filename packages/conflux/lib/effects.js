@@ -7,6 +7,7 @@ const { Unfit, classOf, copied, lengthOfText, tooDeep, weigh, withinWeight } = r
 const { newContext } = require('./async-context')
 const { isError, shown, textOf, thrownText, wrong } = require('./error')
 const { Progress, permanent } = require('./progress')
+const { describeThrown } = require('./thrown')
 const { COPY_WEIGHT_MAX } = require('./weight')
 
 /** @typedef {(args: any, context: object) => unknown} EffectFunction */
@@ -78,7 +79,7 @@ function succeeded(result) {
       throw new Unfit(`${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
     return text
   } catch (error) {
-    return JSON.stringify({ permanent: MESSAGES.unusableResult(messageOf(error)) })
+    return JSON.stringify({ permanent: [MESSAGES.unusableResult(messageOf(error)), null] })
   }
 }
 
@@ -88,10 +89,11 @@ const messageOf = (error) =>
 
 /** Returns the JSON of a failed attempt. @param {unknown} error */
 function threw(error) {
-  if (textOf(error, 'permanent') === 'true') return JSON.stringify({ permanent: messageOf(error) })
+  const described = [messageOf(error), describeThrown(error)]
+  if (textOf(error, 'permanent') === 'true') return JSON.stringify({ permanent: described })
   const pause = Number(textOf(error, 'retryAfter'))
   return JSON.stringify({
-    retry: [messageOf(error), pause > 0 ? Math.ceil(Math.min(pause, Number.MAX_SAFE_INTEGER)) : null],
+    retry: [...described, pause > 0 ? Math.ceil(Math.min(pause, Number.MAX_SAFE_INTEGER)) : null],
   })
 }
 

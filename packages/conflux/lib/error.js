@@ -65,4 +65,18 @@ function thrownText(error) {
   return `threw ${description}, which is not an Error`
 }
 
-module.exports = { checkNames, failure, isError, shown, textOf, thrownText, wrong }
+/**
+ * Prints anything that was thrown, after a text. It never throws.
+ *
+ * @param {string} text
+ * @param {unknown} error
+ */
+function printError(text, error) {
+  try {
+    console.error('%s', text, error)
+  } catch {
+    console.error('%s', text, 'the error cannot be printed')
+  }
+}
+
+module.exports = { checkNames, failure, isError, printError, shown, textOf, thrownText, wrong }

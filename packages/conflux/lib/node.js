@@ -9,6 +9,7 @@ const { types } = require('node:util')
 const { Unfit, copied } = require('../cjs/values')
 const { Editions } = require('./editions')
 const { checkNames, failure } = require('./error')
+const { FailureHook } = require('./failure-hook')
 const { checkUsed, checked, describeOptions, named, withoutFlags } = require('./options')
 const { realm } = require('./realm')
 const { Replica } = require('./replica')
@@ -70,6 +71,8 @@ class ConfluxNode {
 
   /** @type {import('./server').Server | undefined} */
   #server
+  /** @type {InstanceType<typeof FailureHook> | undefined} */
+  #failureHook
   /** Resolves once `fetch` is connected. @type {Promise<void> | undefined} */
   #fetching
   #test
@@ -640,7 +643,12 @@ class ConfluxNode {
     const hasFetch = server?.fetch !== undefined
     if (hasFetch)
       await (this.#fetching ??= this.#ask('serveFetch').then((invitation) =>
-        connectToNode(invitation, () => {}).serve({ ...server, effects: {}, effectTimeouts: {} }),
+        connectToNode(invitation, () => {}).serve({
+          ...server,
+          effects: {},
+          effectTimeouts: {},
+          onFailure: undefined,
+        }),
       ))
     return this.#ask(
       {
@@ -682,7 +690,9 @@ class ConfluxNode {
     if (this.#phase === 'opening' || this.#phase === 'open') {
       this.#send()
       this.#phase = 'closing'
-      realm.native.close(this.#number)
+      const end = () => realm.native.close(this.#number)
+      if (this.#failureHook === undefined) end()
+      else void this.#failureHook.finish().then(end)
     }
     return called(this.#closing.promise, callback)
   }
@@ -826,6 +836,10 @@ class ConfluxNode {
     for (const [number, call] of this.#early) this.#written += `${number} ${call}\n`
     this.#early.clear()
     this.#send()
+    const onFailure = this.#server?.onFailure
+    if (onFailure === undefined) return
+    this.#failureHook = new FailureHook(this.operator, onFailure)
+    void this.#failureHook.follow()
   }
 
   /** The node has closed. */

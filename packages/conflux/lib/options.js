@@ -318,10 +318,10 @@ function withServer(options) {
     checkEffects('runEffects', runEffects, effectTimeouts)
     return given === undefined ? options : { ...options, server: undefined }
   }
-  if (['effects', 'fetch', 'default'].every((name) => given[name] === undefined))
+  if (['effects', 'fetch', 'onFailure', 'default'].every((name) => given[name] === undefined))
     wrong(
       'server',
-      `has neither "effects" nor "fetch": pass the exports of the server functions. ${IF_HELPER}`,
+      `has neither "effects", "fetch" nor "onFailure": pass the exports of the server functions. ${IF_HELPER}`,
     )
   const server = checkedServer(given)
   checkEffects('runEffects', runEffects, {})

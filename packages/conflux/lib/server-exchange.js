@@ -3,9 +3,11 @@
 
 const { clearTimeout, setTimeout } = require('node:timers')
 const { newContext } = require('./async-context')
+const { printError } = require('./error')
 const { FRAME, WINDOW_BYTES } = require('./server-link')
 const { bytesOf, checkedResponse, headOf, isEncoded } = require('./server-response')
 const { Upload } = require('./server-upload')
+const { describeThrown } = require('./thrown')
 
 /** A larger part of a body is split. */
 const PART_BYTES = WINDOW_BYTES / 4
@@ -37,6 +39,7 @@ class Exchange {
   #link
   #id
   #onEnd
+  #printsErrors
   /** All code of the application runs in it, also its listeners. */
   #context = newContext()
   /** @type {AbortController | undefined} */
@@ -59,8 +62,14 @@ class Exchange {
   /** @type {((value: void) => void) | undefined} */
   #onCredit
 
-  /** @param {InstanceType<typeof import('./server-link').Link>} link @param {number} id @param {() => void} onEnd is called once both bodies have ended */
-  constructor(link, id, onEnd) {
+  /**
+   * @param {InstanceType<typeof import('./server-link').Link>} link
+   * @param {number} id
+   * @param {boolean} printsErrors whether an error is printed although the node reports it
+   * @param {() => void} onEnd is called once both bodies have ended
+   */
+  constructor(link, id, printsErrors, onEnd) {
+    this.#printsErrors = printsErrors
     this.#link = link
     this.#id = id
     this.#onEnd = onEnd
@@ -108,15 +117,13 @@ class Exchange {
     else this.#upload.finish(this.#onEnd)
   }
 
-  /** Logs an error, and ends the response so that it does not look complete. @param {string} line lacks the query, which may hold a secret @param {unknown} error */
+  /** Reports an error, and ends the response so that it does not look complete. @param {string} line lacks the query, which may hold a secret @param {unknown} error */
   #fail(line, error) {
     if (this.#isCancelled) return
-    try {
-      console.error('%s', line, error)
-    } catch {
-      console.error('%s', line, 'the error cannot be printed')
-    }
+    // The node has forgotten a request that is answered, and makes no report.
+    if (this.#printsErrors || this.#isAnswered) printError(line, error)
     if (this.#isAnswered) return
+    this.#link.send(FRAME.failure, this.#id, JSON.stringify(describeThrown(error)))
     if (this.#hasBegun) return this.cancel()
     this.#head = { ...SERVER_ERROR, length: undefined }
     this.#first = Buffer.from('Internal Server Error')

@@ -15,6 +15,7 @@ const FRAME = Object.freeze({
   effect: 7,
   operation: 8,
   clock: 9,
+  failure: 10,
 })
 
 /** Each side may send this many bytes of a body before the other has granted more. */
@@ -86,8 +87,13 @@ class Link {
     setImmediate(() => {
       for (const send of this.#last.splice(0)) send()
       this.#willWrite = false
-      this.#socket.write(Buffer.concat(this.#unsent.splice(0)))
+      this.flush()
     })
+  }
+
+  /** Writes the waiting frames now, as a process must do before it exits. */
+  flush() {
+    this.#socket.write(Buffer.concat(this.#unsent.splice(0)))
   }
 }
 

@@ -1,12 +1,14 @@
 'use strict'
-// Serves an application's `fetch` and `effects` to a node, in the node's own process or in a child of it.
+// Serves an application's `fetch`, `effects` and `onFailure` to a node, in the node's own process or in a child of it.
 
 const { Attempts, checkEffects, isTable } = require('./effects')
 const { checkNames, failure, shown, wrong } = require('./error')
+const { FailureHook } = require('./failure-hook')
 const { Operator } = require('./server-context')
 const { FRAME, Link } = require('./server-link')
+const { describeThrown } = require('./thrown')
 
-const EXPORTS = ['fetch', 'routes', 'effects', 'effectTimeouts']
+const EXPORTS = ['fetch', 'routes', 'effects', 'effectTimeouts', 'onFailure']
 
 /** The default limit of a request's body. */
 const BODY_BYTES = 1 << 20
@@ -20,6 +22,8 @@ const TIMEOUT = Symbol.for('conflux.timeout')
  * @property {Record<string, number>} effectTimeouts
  * @property {((request: Request, context: object) => unknown) | undefined} fetch
  * @property {Record<string, number>} routes the limit of a body, by the prefixes of the paths that `fetch` serves
+ * @property {(failure: object) => unknown} [onFailure]
+ * @property {boolean} [isQuiet] whether the errors of `fetch` are not printed, because the node logs their reports
  * @property {boolean} [isBroken]
  * @property {(kind: string) => import('./effects').EffectFunction} [effectFunction] for a test, which takes the effects of all kinds
  */
@@ -60,9 +64,12 @@ function checkedServer(module) {
     )
   const ownerOf = (/** @type {string} */ name) =>
     module[name] === undefined ? (module.default ?? {}) : module
-  const [effects = {}, effectTimeouts = {}, fetch] = ['effects', 'effectTimeouts', 'fetch'].map(
-    (name) => ownerOf(name)[name],
-  )
+  const [effects = {}, effectTimeouts = {}, fetch, onFailure] = [
+    'effects',
+    'effectTimeouts',
+    'fetch',
+    'onFailure',
+  ].map((name) => ownerOf(name)[name])
   // Hono has `routes` of its own.
   const routes = module.routes ?? (isTable(module.default?.routes) ? module.default.routes : undefined)
   for (const name of Object.keys(module)) {
@@ -77,8 +84,10 @@ function checkedServer(module) {
     wrong('fetch', `must be a function from a Request to a Response, not ${shown('fetch', fetch)}`)
   if (fetch === undefined && routes !== undefined)
     wrong('routes', 'needs a function "fetch" that serves them')
-  if (fetch === undefined && Object.keys(effects).length === 0)
-    throw failure('invalid', 'the server has no functions: export "fetch", "effects" or both')
+  if (onFailure !== undefined && typeof onFailure !== 'function')
+    wrong('onFailure', `must be a function that takes a failure, not ${shown('onFailure', onFailure)}`)
+  if (fetch === undefined && onFailure === undefined && Object.keys(effects).length === 0)
+    throw failure('invalid', 'the server has no functions: export "fetch", "effects" or "onFailure"')
   const ownTimeouts = Object.entries(effects).flatMap(([kind, run]) =>
     run[TIMEOUT] ? [[kind, run[TIMEOUT]]] : [],
   )
@@ -88,12 +97,13 @@ function checkedServer(module) {
     ),
     effectTimeouts: { ...Object.fromEntries(ownTimeouts), ...effectTimeouts },
     fetch: fetch?.bind(ownerOf('fetch')),
+    onFailure: onFailure?.bind(ownerOf('onFailure')),
     routes: fetch === undefined ? {} : checkedRoutes(routes ?? {}),
   }
 }
 
 /**
- * Connects to a node. Returns its operator, and the function that passes the server functions once they are loaded.
+ * Connects to a node. Returns its operator, the function that passes the server functions once they are loaded, and `announceCrash`.
  *
  * @param {string} invitation @param {() => void} onClose
  * @param {(correctionMs: number) => void} [onWrongClock] gets the difference between the agreed time and the machine's clock
@@ -126,7 +136,7 @@ function connectToNode(invitation, onClose, onWrongClock = () => {}) {
 
   /** @param {number} id @param {any[]} description */
   function answer(id, [head, user]) {
-    const exchange = new Exchange(link, id, () => exchanges.delete(id))
+    const exchange = new Exchange(link, id, !server.isQuiet, () => exchanges.delete(id))
     exchanges.set(id, exchange)
     exchange.start(head, (request) => server.fetch?.(request, operator.contextOf(user, head[4])))
   }
@@ -176,7 +186,7 @@ function connectToNode(invitation, onClose, onWrongClock = () => {}) {
     const effectTimeouts = Object.fromEntries(
       Object.entries(server.effectTimeouts).map(([kind, ms]) => [kind, Math.ceil(ms)]),
     )
-    const { effects, routes, isBroken, effectFunction } = server
+    const { effects, routes, isBroken, effectFunction, onFailure } = server
     link.send(
       FRAME.ready,
       0,
@@ -185,12 +195,24 @@ function connectToNode(invitation, onClose, onWrongClock = () => {}) {
         takesAllEffects: effectFunction !== undefined,
         effectTimeouts,
         routes,
+        hasFailureHook: onFailure !== undefined,
         isBroken,
       }),
     )
+    if (onFailure !== undefined) void new FailureHook(operator, onFailure).follow()
   }
 
-  return { operator, serve }
+  /**
+   * Sends the error because of which this process is about to exit, for the node's report.
+   *
+   * @param {unknown} error
+   */
+  function announceCrash(error) {
+    operator.run({ verb: 'crash', args: [describeThrown(error)] }).catch(() => {})
+    link.flush()
+  }
+
+  return { operator, serve, announceCrash }
 }
 
 module.exports = { checkedServer, connectToNode }

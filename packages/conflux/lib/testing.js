@@ -8,6 +8,7 @@ const { hasMutations } = require('../cjs/exports')
 const { AccessTable } = require('./access')
 const { progressQueues } = require('./effects')
 const { checkNames, failure, wrong } = require('./error')
+const { FailureHook } = require('./failure-hook')
 const { eventually, filesWith, freePort, launch, until } = require('./launcher')
 const { checkedServer } = require('./server')
 const { checkedArguments, userOf } = require('./server-context')
@@ -90,6 +91,8 @@ class Test {
   #node = /** @type {TestNode} */ (/** @type {unknown} */ (undefined))
   /** @type {import('./server').Server | undefined} */
   #server
+  /** @type {InstanceType<typeof FailureHook> | undefined} */
+  #failureHook
   #now = 0
   /** The number of jobs that the test has started itself. */
   #jobCount = 0
@@ -125,6 +128,8 @@ class Test {
     const node = (this.#node = await (file === undefined
       ? openInNode(app, settings)
       : openScript(file.startsWith('file:') ? fileURLToPath(file) : file, settings)))
+    const onFailure = this.#server?.onFailure
+    if (onFailure !== undefined) this.#failureHook = new FailureHook(node.operator, onFailure)
     if (access) this.#access = new AccessTable(node.operator)
     node.operator.onPublish = (room, name, value) => this.#published.push({ room, name, value })
     await this.#begin(firstRooms).catch((error) => node.close().then(() => Promise.reject(error)))
@@ -235,6 +240,7 @@ class Test {
     for (let step = ms; ; step = 0) {
       const report = await this.#node.advanceClock(step)
       this.#access?.noteChange()
+      await this.#failureHook?.finish()
       this.#check(report)
       if (this.#running.size > 0) await Promise.allSettled(this.#running)
       else if (report.runningEffects === this.#held.size) return report.nextMs ?? Infinity
@@ -270,10 +276,24 @@ class Test {
       next = await this.#settle(Math.min(end - this.#now, Math.ceil(next)))
   }
 
+  /**
+   * Runs `act`. If that fails, `onFailure` gets the report before the test gets the error.
+   *
+   * @param {() => unknown} act
+   */
+  async #reported(act) {
+    try {
+      return await act()
+    } catch (error) {
+      await this.#failureHook?.finish()
+      throw error
+    }
+  }
+
   /** Returns a function that also waits for the consequences of `act`. @param {(...args: any[]) => unknown} act */
   #settled(act) {
     return async (/** @type {any[]} */ ...args) => {
-      const result = await act(...args)
+      const result = await this.#reported(() => act(...args))
       await this.#settle(0)
       return result
     }
@@ -374,7 +394,7 @@ class Test {
     return {
       room: (/** @type {string} */ name) => this.#userIn(user, name),
       perform: this.#performer(recorded(true, perform)),
-      query: recorded(false, query),
+      query: recorded(false, (/** @type {unknown[]} */ ...args) => this.#reported(() => query(...args))),
       signal: async (/** @type {string} */ name, /** @type {unknown} */ args = []) =>
         operator.run({ verb: 'signal', user, room, name, args: checkedArguments(name, args) }),
       receives: (/** @type {string} */ name) =>

@@ -212,6 +212,32 @@ export type Fetch<App extends Application = any> = (
 /** The starts of further paths that `fetch` serves, beside `/api/`, and the limit of a request's body. The default limit is 1 MiB. */
 export type Routes = Record<`/${string}`, { bodyBytes?: number }>
 
+/** The report of a failed function, as `onFailure` gets it. It has no arguments and no claims. */
+export interface FailureReport {
+  /** The 16 hexadecimal digits that a page gets as `error.id`, and the client of a route as the header `Conflux-Failure`. */
+  id: string
+  /** The time of the failure, in milliseconds since 1970. */
+  time: number
+  /** The name of the node that ran the function. */
+  node: string
+  /** The type of the function. `trouble` is a problem of the node, such as a crash of the server's process. */
+  type: 'mutation' | 'view' | 'select' | 'timer' | 'effect' | 'route' | 'trouble'
+  /** The function's name, as in `shop.buy`. For an effect it is the kind, and for a route it is the prefix. */
+  function: string
+  /** The room in which the function ran, if there is one. */
+  room: string | null
+  /** The user for whom the function ran, if there is one. */
+  caller: string | null
+  /** A new error with the name, the message and the stack of the original one. */
+  error: Error
+}
+
+/**
+ * Gets the reports of its own node, for example to send them to Sentry. A node that shuts down waits up to two seconds for a promise that it
+ * returns. Its errors are only printed.
+ */
+export type OnFailure = (failure: FailureReport) => unknown
+
 /** The exports of a file with server functions. */
 export interface Server<App extends Application = any> {
   /** Answers the requests under `/api/`, and under the paths of `routes`. */
@@ -222,6 +248,8 @@ export interface Server<App extends Application = any> {
   effects?: Effects<App>
   /** The time limit of an attempt, in milliseconds, by kind. Default: 30,000. */
   effectTimeouts?: Record<string, number>
+  /** Gets the report of each function that fails on this node. */
+  onFailure?: OnFailure
   /** A default export, such as an application of Hono, can have these members in place of the module. */
   default?: object
 }

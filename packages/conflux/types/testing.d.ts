@@ -24,7 +24,7 @@ export interface Options {
   /**
    * The module with the server functions, which run in the test's process. Their effects run at once, and the other effects wait in
    * `effects()`. An attempt of a server function ends after its time in `effectTimeouts`, which is real time. All other times of effects
-   * pass only by `advance`.
+   * pass only by `advance`. Its `onFailure` gets the report of a failed call or query before that throws.
    */
   server?: Server
   /** Whether each call and query of a user is first tried as all users, for {@link Test.access}. The trials change nothing. Default: `false`. */

@@ -232,7 +232,14 @@ impl DevHttp {
         if let Some(server) = self.user_servers.remove(name) {
             server.end(GRACE).await;
         }
-        self.server_processes.remove(name);
+        if let Some(process) = self.server_processes.remove(name) {
+            process.finish_reports().await;
+        }
+    }
+
+    /// Gives each node's `onFailure` a moment to deliver the remaining reports.
+    pub(crate) async fn finish_reports(&self) {
+        futures_util::future::join_all(self.server_processes.values().map(ServerProcess::finish_reports)).await;
     }
 }
 

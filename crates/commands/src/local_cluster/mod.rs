@@ -438,6 +438,7 @@ impl Cluster {
             }
         }))
         .await;
+        self.http.finish_reports().await;
     }
 
     fn position(&self, name: &str) -> Result<usize, Refusal> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -77,7 +78,18 @@ fn has_aborted(_: std::process::ExitStatus) -> bool {
 }
 
 /// The process of one node. Dropping this ends it.
-pub(crate) struct ServerProcess(#[expect(dead_code, reason = "it aborts its task")] JoinSet<()>);
+pub(crate) struct ServerProcess {
+    node: Arc<dyn JsonNode>,
+    functions: Arc<Functions>,
+    _supervisor: JoinSet<()>,
+}
+
+impl ServerProcess {
+    /// Gives `onFailure` a moment to deliver the remaining reports, before the process is ended.
+    pub(crate) async fn finish_reports(&self) {
+        self.functions.finish_reports(&*self.node).await;
+    }
+}
 
 impl ServerProgram {
     /// Checks the syntax and the imports of the file. None of its code runs.
@@ -117,21 +129,27 @@ impl ServerProgram {
 
     /// Starts the process of a node. `has_port` is whether that serves users.
     pub(crate) fn start(&self, node: Arc<dyn JsonNode>, has_port: bool) -> ServerProcess {
-        ServerProcess(JoinSet::from_iter([self.clone().supervise(node, has_port)]))
+        let functions = self.functions_of(node.id());
+        functions.operations.failure_hook.rewind();
+        let supervisor = JoinSet::from_iter([self.clone().supervise(node.clone(), has_port)]);
+        ServerProcess { node, functions, _supervisor: supervisor }
     }
 
     async fn supervise(self, node: Arc<dyn JsonNode>, has_port: bool) {
         let Some(activity) = node.users().map(|users| users.activity()) else { return };
         let name = self.file.display().to_string();
+        let functions = self.functions_of(node.id());
         let mut pause = PAUSES.0;
         loop {
             activity.set_server(&name, false, None);
             let begun = Instant::now();
             let Some(why) = self.run(&node, activity, has_port).await.unwrap_or_else(|error| Some(error.to_string()))
             else {
+                functions.operations.failure_hook.forget_process();
                 continue;
             };
-            self.functions_of(node.id()).set_down();
+            functions.set_down();
+            functions.operations.failure_hook.report_crash(&activity.failures, format!("{name} is down: {why}"));
             pause = if begun.elapsed() > STABLE { PAUSES.0 } else { pause };
             let problem = format!("{name} is down: {why}. It restarts in {pause:?}");
             activity.record(EventKind::Process, problem.clone(), None, true);
@@ -188,13 +206,20 @@ impl ServerProgram {
                 Err(_) => format!("it did not connect within {CONNECT_TIME:?}"),
             }
         };
-        let ended = tokio::select! {
-            biased;
-            status = child.wait() => Ok(status?),
-            // The process exits with 0 when its connection ends, which is not the reason.
-            why = serve => {
-                let status = timeout(EXIT_TIME, child.wait()).await.ok().and_then(Result::ok);
-                status.filter(|status| !status.success() || why == CLOSED).ok_or(why)
+        let ended = {
+            let mut serve = pin!(serve);
+            tokio::select! {
+                biased;
+                status = child.wait() => {
+                    // The last frames may have the error that has ended the process.
+                    let _ = timeout(EXIT_TIME, &mut serve).await;
+                    Ok(status?)
+                }
+                // The process exits with 0 when its connection ends, which is not the reason.
+                why = &mut serve => {
+                    let status = timeout(EXIT_TIME, child.wait()).await.ok().and_then(Result::ok);
+                    status.filter(|status| !status.success() || why == CLOSED).ok_or(why)
+                }
             }
         };
         child.kill().await?;
@@ -224,7 +249,8 @@ impl ServerProgram {
         let list = |what: &str, names: Vec<&str>| (!names.is_empty()).then(|| format!("{what} {}", names.join(", ")));
         let routes = list("serves", exports.routes.keys().map(String::as_str).collect());
         let effects = list("runs the effects", exports.effects.iter().map(String::as_str).collect());
-        let does = one_line(&Vec::from_iter(routes.into_iter().chain(effects)).join(", and ")).into_owned();
+        let hook = exports.has_failure_hook.then(|| "passes failures to onFailure".to_owned());
+        let does = one_line(&Vec::from_iter(routes.into_iter().chain(effects).chain(hook)).join(", and ")).into_owned();
         tell!("{label} {does}");
         activity.record(EventKind::Process, format!("{name} {does}"), None, false);
         activity.set_server(&name, true, None);

@@ -10,7 +10,7 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header, request};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use conflux::Caller;
 use futures_util::future::OptionFuture;
@@ -22,6 +22,8 @@ use tokio::time::{sleep, timeout};
 
 use super::frame::FunctionsFrameKind;
 use super::link::{Channel, FunctionsLink, Registration, WINDOW_BYTES};
+use super::route_run::RouteRun;
+use super::thrown::Thrown;
 use crate::protocol::response::Refused;
 
 /// The maximum number of requests and attempts at a time.
@@ -59,12 +61,30 @@ fn too_large(bytes_max: u64) -> Refused {
     Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
 }
 
-fn too_slow() -> Refused {
-    Refused::new(
-        StatusCode::GATEWAY_TIMEOUT,
-        "server_slow",
-        format!("the server function gave no answer within {ANSWER_TIME:?}"),
-    )
+/// The reason why a request that has reached `fetch` gets no response from it.
+enum NoResponse {
+    /// The client has caused it.
+    BadBody(Refused),
+    TooSlow,
+    /// The process has ended, or has sent an invalid head.
+    Ended,
+}
+
+impl NoResponse {
+    fn respond(self, run: &RouteRun) -> Response {
+        let (status, code, message) = match self {
+            NoResponse::BadBody(refused) => return run.end(refused.into_response(), None),
+            NoResponse::TooSlow => {
+                let message = format!("the server function gave no answer within {ANSWER_TIME:?}");
+                (StatusCode::GATEWAY_TIMEOUT, "server_slow", message)
+            }
+            NoResponse::Ended => {
+                (StatusCode::BAD_GATEWAY, "server_failed", "the server function ended without an answer".to_owned())
+            }
+        };
+        let response = Refused::new(status, code, message.as_str()).into_response();
+        run.end(response, Some(Thrown::without_stack(message)))
+    }
 }
 
 fn bad_request(message: &str) -> Refused {
@@ -75,6 +95,7 @@ pub(super) async fn run(
     link: Arc<FunctionsLink>,
     request: Request,
     origin: RequestOrigin<'_>,
+    prefix: &str,
     bytes_max: u64,
 ) -> Result<Response, Refused> {
     let (parts, body) = request.into_parts();
@@ -87,6 +108,7 @@ pub(super) async fn run(
     // A `Request` of these methods cannot have a body.
     let has_body = !body.is_end_stream() && !matches!(parts.method.as_str(), "GET" | "HEAD");
     let credit = has_body.then(|| Arc::new(Semaphore::new(WINDOW_BYTES)));
+    let run = RouteRun::begin(link.node.clone(), prefix, origin.caller);
     let mut channel = link.open(FunctionsFrameKind::Head, describe(&parts, &origin, has_body)?, credit);
     // The task continues after the response, so that the connection can serve the next request.
     let mut upload = has_body.then(|| {
@@ -97,21 +119,30 @@ pub(super) async fn run(
             send_body(&registration, body, bytes_max).await
         })
     });
+    let mut thrown = None;
     let frame = loop {
         tokio::select! {
             biased;
             Some(sent) = OptionFuture::from(upload.as_mut()) => {
                 upload = None;
-                sent.unwrap_or(Ok(()))?;
+                if let Ok(Err(why)) = sent {
+                    return Ok(why.respond(&run));
+                }
             }
-            frame = channel.frames.recv() => break frame,
-            () = sleep(ANSWER_TIME), if upload.is_none() => return Err(too_slow()),
+            frame = channel.frames.recv() => match frame {
+                Some(frame) if frame.kind == FunctionsFrameKind::Failure => {
+                    thrown = Some(Thrown::of_payload(&frame.payload));
+                }
+                frame => break frame,
+            },
+            () = sleep(ANSWER_TIME), if upload.is_none() => return Ok(NoResponse::TooSlow.respond(&run)),
         }
     };
     let head = frame.and_then(|frame| conflux::plain_json::from_slice(&frame.payload).ok());
-    let failed =
-        || Refused::new(StatusCode::BAD_GATEWAY, "server_failed", "the server function ended without an answer");
-    head.and_then(|head| respond(head, channel, parts.method == Method::HEAD)).ok_or_else(failed)
+    Ok(match head.and_then(|head| respond(head, channel, parts.method == Method::HEAD, run.clone())) {
+        Some(response) => run.end(response, thrown),
+        None => NoResponse::Ended.respond(&run),
+    })
 }
 
 /// Returns the JSON of a request's head.
@@ -136,22 +167,23 @@ fn describe(parts: &request::Parts, origin: &RequestOrigin<'_>, has_body: bool) 
 }
 
 /// Passes a request's body on. Once JavaScript declines it, the rest is read and dropped.
-async fn send_body(registration: &Registration, body: Body, bytes_max: u64) -> Result<(), Refused> {
+async fn send_body(registration: &Registration, body: Body, bytes_max: u64) -> Result<(), NoResponse> {
     let Some(credit) = &registration.credit else { return Ok(()) };
     let mut parts = body.into_data_stream();
     let mut bytes = 0;
     let send = async {
-        let stalled = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body stopped arriving");
+        let stalled =
+            |_| NoResponse::BadBody(Refused::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body stopped arriving"));
         while let Some(part) = timeout(BODY_PAUSE_MAX, parts.next()).await.map_err(stalled)? {
-            let mut part = part.map_err(|_| bad_request("the body is incomplete"))?;
+            let mut part = part.map_err(|_| NoResponse::BadBody(bad_request("the body is incomplete")))?;
             bytes += part.len() as u64;
             if bytes > bytes_max {
-                return Err(too_large(bytes_max));
+                return Err(NoResponse::BadBody(too_large(bytes_max)));
             }
             while !part.is_empty() {
                 let piece = part.split_to(part.len().min(WINDOW_BYTES / 4));
                 let granted = timeout(ANSWER_TIME, credit.acquire_many(piece.len() as u32)).await;
-                let Ok(granted) = granted.map_err(|_| too_slow())? else { break };
+                let Ok(granted) = granted.map_err(|_| NoResponse::TooSlow)? else { break };
                 granted.forget();
                 registration.send(FunctionsFrameKind::Data, piece);
             }
@@ -165,7 +197,7 @@ async fn send_body(registration: &Registration, body: Body, bytes_max: u64) -> R
 }
 
 /// Returns `None` if the head is invalid.
-fn respond(head: ResponseHead, mut channel: Channel, is_head: bool) -> Option<Response> {
+fn respond(head: ResponseHead, mut channel: Channel, is_head: bool, run: RouteRun) -> Option<Response> {
     let mut taken = 0;
     let length = head.headers.iter().find(|(name, _)| name == "content-length");
     // The server drops a body as soon as it has sent this many bytes, and does not wait for its end.
@@ -189,7 +221,14 @@ fn respond(head: ResponseHead, mut channel: Channel, is_head: bool) -> Option<Re
                 channel.is_complete = true;
                 None
             }
-            _ => Some(Err(io::Error::other("the server function's response broke off"))),
+            frame => {
+                if let Some(frame) = frame
+                    && frame.kind == FunctionsFrameKind::Failure
+                {
+                    run.report(Thrown::of_payload(&frame.payload));
+                }
+                Some(Err(io::Error::other("the server function's response broke off")))
+            }
         })
     });
     let mut response = Response::new(match head.has_body {

@@ -16,6 +16,8 @@ pub struct Exports {
     pub(super) effect_timeouts: BTreeMap<String, u64>,
     /// The maximum size of a request's body, by the prefixes of the paths that `fetch` serves.
     pub routes: BTreeMap<String, u64>,
+    /// Whether the file exports `onFailure`.
+    pub has_failure_hook: bool,
     /// Whether the file could not be loaded, and the process only waits for a fix.
     pub is_broken: bool,
 }

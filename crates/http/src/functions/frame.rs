@@ -33,9 +33,11 @@ pub(super) enum FunctionsFrameKind {
     Operation,
     /// The JSON of the milliseconds that JavaScript must add to the machine's clock to get the agreed time.
     Clock,
+    /// From JavaScript: the JSON of the error with which a request has failed. The head or the cancellation of its response follows.
+    Failure,
 }
 
-const KINDS: [FunctionsFrameKind; 10] = [
+const KINDS: [FunctionsFrameKind; 11] = [
     FunctionsFrameKind::Ready,
     FunctionsFrameKind::Ping,
     FunctionsFrameKind::Head,
@@ -46,6 +48,7 @@ const KINDS: [FunctionsFrameKind; 10] = [
     FunctionsFrameKind::Effect,
     FunctionsFrameKind::Operation,
     FunctionsFrameKind::Clock,
+    FunctionsFrameKind::Failure,
 ];
 
 /// One message between a node and its server functions. `id` names the request, attempt or operation.

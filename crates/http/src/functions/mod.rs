@@ -1,15 +1,18 @@
-//! Server functions: the `fetch` and `effects` that an application runs in Node, beside its node.
+//! Server functions: the `fetch`, `effects` and `onFailure` that an application runs in Node, beside its node.
 //!
 //! JavaScript connects to a [`PrivateSocket`], over which requests, effects and [operations](Operations) travel as
 //! frames. `packages/conflux/lib/server.js` is the other side.
 
 mod exchange;
 mod exports;
+mod failure_hook;
 mod first_rooms;
 mod frame;
 mod link;
 mod operations;
 mod private_socket;
+mod route_run;
+mod thrown;
 mod trials;
 
 use std::sync::Arc;
@@ -29,6 +32,7 @@ use crate::protocol::response::Refused;
 
 pub(crate) use exchange::RequestOrigin;
 pub use exports::Exports;
+pub use failure_hook::FailureHook;
 pub use frame::fuzz_frames;
 pub use link::CLOSED;
 pub(crate) use operations::Payers;
@@ -37,6 +41,9 @@ pub use private_socket::{Connection, PrivateSocket};
 
 /// A request waits this long for functions that are starting.
 const START_WAIT: Duration = Duration::from_secs(5);
+
+/// A node that ends waits this long for `onFailure`.
+const HOOK_WAIT: Duration = Duration::from_secs(2);
 
 /// The kind of prefix by which `fetch` serves a path.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,7 +133,9 @@ impl Functions {
             return Err(EffectError::retry("the server functions cannot be loaded"));
         }
         if !exports.takes_all_effects && exports.effects.iter().all(|kind| kind != call.kind()) {
-            return Err(EffectError::retry("the server functions have none for this kind: add it to their `effects`"));
+            return Err(EffectError::unknown_kind(
+                "the server functions have none for this kind: add it to their `effects`",
+            ));
         }
         let attempt = self.operations.begin(call, Some(link.node.clone()));
         let answer = link.run_effect(attempt.description()).await;
@@ -134,6 +143,14 @@ impl Functions {
             answer
                 .map_or_else(|| Err(EffectError::retry("the server's process has ended")), |it| result_of_attempt(&it)),
         )
+    }
+
+    /// Gives `onFailure` a moment to deliver the remaining reports of a node that ends.
+    pub async fn finish_reports(&self, node: &dyn JsonNode) {
+        let has_hook = self.current.borrow().exports.as_ref().is_some_and(|exports| exports.has_failure_hook);
+        if has_hook && let Some(activity) = node.users().map(|users| users.activity()) {
+            let _ = timeout(HOOK_WAIT, self.operations.failure_hook.wait_until_idle(&activity.failures)).await;
+        }
     }
 
     /// Returns whether the functions have loaded since the node started.
@@ -159,7 +176,7 @@ impl Functions {
         let response = match timeout(START_WAIT, self.wait_for(|it| it.link.is_some())).await {
             Ok(Current { link: Some(link), exports: Some(exports), .. }) => {
                 match exports.route_of(request.uri().path()) {
-                    Some((_, bytes_max)) => exchange::run(link, request, origin, bytes_max).await,
+                    Some((prefix, bytes_max)) => exchange::run(link, request, origin, prefix, bytes_max).await,
                     None => Err(Refused::new(StatusCode::NOT_FOUND, "no_such_path", "no such path")),
                 }
             }

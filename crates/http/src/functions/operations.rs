@@ -1,4 +1,4 @@
-//! The operations that server functions ask of their node: calls, queries, states, lists of rooms, SQL and signals.
+//! The operations that server functions ask of their node: calls, queries, states, lists of rooms, SQL, signals and reports.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -24,7 +24,9 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
+use crate::functions::failure_hook::FailureHook;
 use crate::functions::first_rooms::{self, FirstRoom};
+use crate::functions::thrown::Thrown;
 use crate::functions::trials;
 
 /// The number of names that one operation lists.
@@ -79,6 +81,14 @@ enum Verb {
     FirstRooms,
     /// Starts the job that `args` has. Only tests ask for it.
     Each,
+    /// Waits for a while until `onFailure` has a report to take.
+    AwaitReport,
+    /// Returns the next report for `onFailure`, or `null`.
+    TakeReport,
+    /// A call of `onFailure` has ended.
+    EndReport,
+    /// The process is about to exit because of the error in `args`.
+    Crash,
 }
 
 #[derive(Deserialize)]
@@ -95,9 +105,10 @@ struct User {
 #[serde(rename_all = "camelCase")]
 enum Attempted {
     Result(Value),
-    Permanent(String),
-    /// The error, and the requested pause in milliseconds.
-    Retry(String, Option<u64>),
+    /// The message for the container, and the error for the report.
+    Permanent(String, Option<Thrown>),
+    /// The same, and the requested pause in milliseconds.
+    Retry(String, Option<Thrown>, Option<u64>),
 }
 
 /// Parses the JSON with which JavaScript ends an attempt.
@@ -105,13 +116,19 @@ enum Attempted {
 /// # Errors
 /// Returns the error that the function has thrown.
 pub fn result_of_attempt(json: &str) -> Result<Value, EffectError> {
-    match conflux::plain_json::from_str(json) {
-        Ok(Attempted::Result(value)) => Ok(value),
-        Ok(Attempted::Permanent(why)) => Err(EffectError::permanent(why)),
-        Ok(Attempted::Retry(why, None)) => Err(EffectError::retry(why)),
-        Ok(Attempted::Retry(why, Some(pause))) => Err(EffectError::retry_after(why, Duration::from_millis(pause))),
-        Err(error) => Err(EffectError::permanent(format!("the result of the function cannot be read: {error}"))),
-    }
+    let (error, thrown) = match conflux::plain_json::from_str(json) {
+        Ok(Attempted::Result(value)) => return Ok(value),
+        Ok(Attempted::Permanent(why, thrown)) => (EffectError::permanent(why), thrown),
+        Ok(Attempted::Retry(why, thrown, None)) => (EffectError::retry(why), thrown),
+        Ok(Attempted::Retry(why, thrown, Some(ms))) => {
+            (EffectError::retry_after(why, Duration::from_millis(ms)), thrown)
+        }
+        Err(error) => (EffectError::permanent(format!("the result of the function cannot be read: {error}")), None),
+    };
+    Err(match thrown {
+        Some(Thrown { message, stack }) => error.thrown_as(message, stack),
+        None => error,
+    })
 }
 
 /// The users' port, whose addresses pay for the operations that their requests cause.
@@ -135,6 +152,8 @@ pub struct Operations {
     /// The pages of the running queries, if the node has no users' port.
     own_pages: Mutex<Weak<Pages>>,
     advance: OnceLock<Advance>,
+    /// The progress of `onFailure`.
+    pub failure_hook: Arc<FailureHook>,
 }
 
 /// Moves the clock of a test by a number of milliseconds. Resolves with a report, or with why the node has stopped.
@@ -264,7 +283,11 @@ impl Operations {
             | Verb::Sql
             | Verb::AccountsSql
             | Verb::Names
-            | Verb::Progress => false,
+            | Verb::Progress
+            | Verb::AwaitReport
+            | Verb::TakeReport
+            | Verb::EndReport
+            | Verb::Crash => false,
             Verb::Query => users.needs_room(&name),
             _ => users.has_rooms(),
         };
@@ -361,6 +384,17 @@ impl Operations {
                 let started = node.repairs().ok_or_else(|| invalid("this node has no jobs"))?.start_job(job);
                 Ok(started.map(|it| it.map_or_else(invalid, |id| value(&json!(id).to_string()))).boxed())
             }
+            Verb::AwaitReport => Ok(await_report(scoped, self.failure_hook.clone()).boxed()),
+            Verb::TakeReport => Err(value(&json!(self.failure_hook.take(&users.activity().failures)).to_string())),
+            Verb::EndReport => {
+                self.failure_hook.end_call();
+                Err(value("null"))
+            }
+            Verb::Crash => {
+                let error = conflux::plain_json::from_value(args.into_iter().next().unwrap_or_default());
+                self.failure_hook.set_fatal_error(error.map_err(invalid)?);
+                Err(value("null"))
+            }
             Verb::Progress => {
                 let call = attempt.and_then(|attempt| self.attempts().get(&attempt).cloned());
                 let call = call.ok_or_else(|| failure("failed", "the attempt has ended"))?;
@@ -388,6 +422,14 @@ impl Operations {
             }
         }
     }
+}
+
+async fn await_report(node: Arc<dyn JsonNode>, hook: Arc<FailureHook>) -> String {
+    let Some(activity) = node.users().map(|users| users.activity()) else {
+        return invalid("this node has no server functions");
+    };
+    hook.wait_for_report(&activity.failures).await;
+    value("null")
 }
 
 /// Reads a state that includes every call that has ended at any node.

@@ -196,7 +196,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: NodeSettings) -> Resul
         tell!("{id}: serves http://{}, {}", http.address, http.access);
         tell!("{id}: devtools: {}", http.devtools_link);
     }
-    let _server = effects.server.as_ref().map(|server| server.start(Arc::new(node.clone()), users.is_some()));
+    let server = effects.server.as_ref().map(|server| server.start(Arc::new(node.clone()), users.is_some()));
     let users = users.map(|UserPort { listener, options, certificate, description }| {
         tell!("{id}: {description}");
         let node: Arc<dyn JsonNode> = Arc::new(node.clone());
@@ -224,7 +224,13 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: NodeSettings) -> Resul
             }
         }
     };
-    end(id, close(id, Some(&node), &channel, http, users), &mut signals).await;
+    let closing = async {
+        close(id, Some(&node), &channel, http, users).await;
+        if let Some(server) = &server {
+            waits(id, "onFailure", server.finish_reports()).await;
+        }
+    };
+    end(id, closing, &mut signals).await;
     // If the node stopped by itself, the exit status must tell its supervisor.
     Ok(if is_reported { Exit::Good } else { Exit::BadLines })
 }

@@ -114,14 +114,18 @@ impl Failures {
         id
     }
 
-    /// Waits for reports that are newer than `cursor`, and returns them oldest first, with the next cursor. The first
-    /// cursor is 0. Cancelling the wait loses nothing.
-    pub async fn after(&self, cursor: u64) -> (Vec<FailureReport>, u64) {
+    /// Returns the oldest report that is newer than `cursor`, with the next cursor. The first cursor is 0.
+    #[must_use]
+    pub fn first_after(&self, cursor: u64) -> Option<(FailureReport, u64)> {
+        let recent = self.lock();
+        let first = recent.kept().filter(|kept| kept.number > cursor).min_by_key(|kept| kept.number)?;
+        Some((first.report.clone(), first.number))
+    }
+
+    /// Waits until a report is newer than `cursor`.
+    pub async fn wait_after(&self, cursor: u64) {
         let mut news = self.news.subscribe();
-        loop {
-            if let Some(found) = self.newer_than(cursor) {
-                return found;
-            }
+        while self.first_after(cursor).is_none() {
             news.changed().await.expect("the store owns the sender");
         }
     }
@@ -168,14 +172,6 @@ impl Failures {
 
     fn lock(&self) -> MutexGuard<'_, RecentFailures> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn newer_than(&self, cursor: u64) -> Option<(Vec<FailureReport>, u64)> {
-        let recent = self.lock();
-        let mut found = Vec::from_iter(recent.kept().filter(|kept| kept.number > cursor));
-        found.sort_by_key(|kept| kept.number);
-        let next_cursor = found.last()?.number;
-        Some((found.into_iter().map(|kept| kept.report.clone()).collect(), next_cursor))
     }
 }
 
