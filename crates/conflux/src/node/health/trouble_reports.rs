@@ -38,6 +38,10 @@ impl TroubleReports {
         let mut earlier = std::mem::take(&mut self.present);
         let mut failures = Vec::new();
         for trouble in troubles {
+            // The supervisor of the process reports each crash. It also knows which reports `onFailure` must not get.
+            if trouble.kind == TroubleKind::Server.name() {
+                continue;
+            }
             // A kind can have two causes, and the first is the main one.
             if self.present.contains_key(&trouble.kind) {
                 continue;
