@@ -10,6 +10,9 @@ const TEXT_LENGTH_MAX = 4000
 
 const CAUSES_MAX = 3
 
+/** Matches the name of the error in a report's message. In a container's message, the function's name comes first. */
+const ERROR_NAME = /^(?:[^:\n]+: )??(\w*Error): /
+
 /** Matches a frame with a location. The groups are its function, its file, its line and its column. */
 const FRAME = /^(?:(.*?) \()?(.+?):(\d+)(?::(\d+))?\)?$/
 
@@ -105,7 +108,7 @@ function engineFrame(text) {
  * @param {{ message: string, stack: string | null }} report
  */
 function errorOfReport({ message, stack }) {
-  const [prefix = '', name = 'Error'] = /^(\w*Error): /.exec(message) ?? []
+  const [prefix = '', name = 'Error'] = ERROR_NAME.exec(message) ?? []
   const error = new Error(message.slice(prefix.length))
   Object.defineProperty(error, 'name', { value: name, writable: true, configurable: true })
   // A parser would take further lines of the message for frames.

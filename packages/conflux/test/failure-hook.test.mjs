@@ -164,6 +164,11 @@ test('the lines of a message never become frames', () => {
   assert.equal(frames.length, 1)
 })
 
+test("a container's report becomes an error with its own name", () => {
+  const error = errorOfReport({ message: 'buy: TypeError: no cart', stack: 'buy (src/app.ts:3)' })
+  assert.equal(error.stack, 'TypeError: no cart\n    at buy (./src/app.ts:3:1)')
+})
+
 test('a value whose properties throw is still described', () => {
   const { proxy, revoke } = Proxy.revocable({}, {})
   revoke()
