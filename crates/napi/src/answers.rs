@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conflux::failure_notes::{self, FailureNote};
 use conflux::laps::{self, Lap};
 use conflux::{Agenda, Decision, Failure, Listing, Payload, PayloadError, Reject, RoomName, Wake};
 use conflux_script::agenda::{EffectReader, presence};
@@ -10,6 +11,16 @@ use conflux_script::{Action, Method};
 pub(crate) fn failure(json: &str) -> Failure {
     serde_json::from_str(json)
         .unwrap_or_else(|error| Failure { message: format!("a failure cannot be read: {error}"), at: None })
+}
+
+/// Passes the stack in the JSON of a failure to the node. `nth` is the position of the call, or 0 for a view.
+pub(crate) fn note_failure(nth: usize, function: Option<String>, json: &str) {
+    #[derive(serde::Deserialize)]
+    struct Written {
+        stack: Option<String>,
+    }
+    let stack = serde_json::from_str::<Written>(json).ok().and_then(|written| written.stack);
+    failure_notes::add(FailureNote { nth, failure: failure(json), function, room: None, stack });
 }
 
 /// Parses the decision of a call in `room`, as `replica.js` writes it.

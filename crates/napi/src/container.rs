@@ -22,7 +22,7 @@ use conflux_script::{Action, Method};
 use imbl::OrdSet;
 use serde_json::Value;
 
-use crate::answers::{agenda, decision, failure, record_laps};
+use crate::answers::{agenda, decision, failure, note_failure, record_laps};
 use crate::barrier;
 use crate::job_queue::Ended;
 use crate::program::{JsEdition, JsProgram, Rules};
@@ -159,6 +159,7 @@ impl JsContainer {
             }),
             Some((_, json)) => {
                 viewer.record_reason(conflux::reason::Reason::in_json(json));
+                note_failure(0, None, json);
                 Err(ViewError::Failed(failure(json)))
             }
             None => Err(ViewError::failed("the reducer failed here")),
@@ -442,12 +443,18 @@ impl Runtime<Self> for JsContainer {
         let mut decided = Decided::with_capacity(calls.len());
         let mut lines = reply.lines();
         // The first line is `whole`, followed by the time of each call. After one tab each, it has the lines that they have
-        // logged, and the rooms that they have reached.
+        // logged, the rooms that they have reached, and their failures.
         let times = lines.next().and_then(|line| line.strip_prefix("whole"));
         decided.damaged = times.is_none();
         let (times, logged) = times.and_then(|rest| rest.split_once('\t')).unwrap_or_default();
         let (logged, reached) = logged.split_once('\t').unwrap_or_default();
+        let (reached, failures) = reached.split_once('\t').unwrap_or_default();
         record_laps((0..).map(Lap::Call), times);
+        for (nth, function, line) in
+            serde_json::from_str::<Vec<(usize, Option<String>, String)>>(failures).unwrap_or_default()
+        {
+            note_failure(nth, function, line.trim_start_matches('F'));
+        }
         for (nth, room) in serde_json::from_str::<Vec<(usize, String)>>(reached).unwrap_or_default() {
             if let Ok(room) = &RoomName::new(&room) {
                 reach::note(nth, room);

@@ -118,7 +118,9 @@ function broken(name, error) {
     )
   }
   const place = placeOf(error)
-  return new Broken(`${name}: ${thrownText(error)}${place === undefined ? '' : ` at ${place}`}`)
+  return new Broken(`${name}: ${thrownText(error)}${place === undefined ? '' : ` at ${place}`}`, {
+    cause: error,
+  })
 }
 
 /**

@@ -5,7 +5,7 @@ const { MESSAGE_MAX } = require('../cjs/call-rules')
 const { changeHashText } = require('./changes')
 const { textOf } = require('./error')
 
-/** @typedef {{ kind: 'failed', message: string, at: string | null, reason?: 'limit' | 'room_required' }} Failure */
+/** @typedef {{ kind: 'failed', message: string, at: string | null, stack?: string, reason?: 'limit' | 'room_required' }} Failure */
 
 /**
  * `json` is that of the action or the rejection. `left` is the state that a mutation has left. `isSilent` marks a method that has returned
@@ -43,19 +43,34 @@ const FOREIGN_FRAMES = [
   /<anonymous>\)$/,
 ]
 
-/** Returns the file and the line in the container's own code that threw. @param {unknown} error */
-function placeOf(error) {
-  const frames = textOf(error, 'stack')
+/** Returns the lines of an error's stack, without those of code that throws on behalf of the container. @param {unknown} error */
+const framesOf = (error) =>
+  textOf(error, 'stack')
     .split('\n')
-    .filter((line) => /^\s+at /.test(line))
-  const own = frames.find((frame) => !FOREIGN_FRAMES.some((pattern) => pattern.test(frame)))
-  return /\(?((?:file:\/\/)?[^()\s]+:\d+):\d+\)?$/.exec(own ?? '')?.[1]
+    .filter((line) => /^\s+at /.test(line) && !FOREIGN_FRAMES.some((pattern) => pattern.test(line)))
+
+/** @param {string} frame */
+const placeIn = (frame) => /\(?((?:file:\/\/)?[^()\s]+:\d+):\d+\)?$/.exec(frame)?.[1]
+
+/** Returns the file and the line in the container's own code that threw. @param {unknown} error */
+const placeOf = (error) => placeIn(framesOf(error)[0] ?? '')
+
+/** Returns the application's frames for a report, each on a line such as `append (words.js:3)`. @param {unknown} error */
+function stackOf(error) {
+  const frames = framesOf(error).flatMap((frame) => {
+    const place = placeIn(frame)
+    if (place === undefined || place.startsWith('node:') || frame.includes(__dirname)) return []
+    const name = /^\s+at (.+?) \(/.exec(frame)?.[1] ?? '<anonymous>'
+    return [`${name} (${place})`]
+  })
+  return frames.length === 0 ? undefined : frames.join('\n').toWellFormed()
 }
 
 /** @param {string} message @param {unknown} [error] @param {Failure['reason']} [reason] @returns {Failure} */
 function failed(message, error, reason) {
   const text = message.length > MESSAGE_MAX ? `${message.slice(0, MESSAGE_MAX)}…` : message
-  return { kind: 'failed', message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null, reason }
+  const at = placeOf(error)?.toWellFormed() ?? null
+  return { kind: 'failed', message: text.toWellFormed(), at, stack: stackOf(error), reason }
 }
 
 /**
@@ -77,7 +92,7 @@ function lineOf(decision, changeHash = -1) {
     case 'rejected':
       return `R${decision.json}`
     case 'failed':
-      return `F${JSON.stringify({ message: decision.message, at: decision.at, reason: decision.reason })}`
+      return `F${JSON.stringify({ message: decision.message, at: decision.at, stack: decision.stack, reason: decision.reason })}`
   }
 }
 
@@ -88,4 +103,4 @@ function lineOf(decision, changeHash = -1) {
  */
 const lineOfParts = (parts) => `P${JSON.stringify(parts)}`
 
-module.exports = { NOTHING, REMOVAL, failed, isChange, isRefusal, lineOf, lineOfParts, placeOf }
+module.exports = { NOTHING, REMOVAL, failed, isChange, isRefusal, lineOf, lineOfParts, placeOf, stackOf }

@@ -9,7 +9,7 @@ const { types } = require('node:util')
  *
  * @param {string} code
  * @param {string} message
- * @param {{ index?: number, data?: unknown, requestId?: string, methods?: string[], history?: object }} [more]
+ * @param {{ index?: number, data?: unknown, id?: string, requestId?: string, methods?: string[], history?: object }} [more]
  */
 const failure = (code, message, more = {}) => Object.assign(new Error(message), { code }, more)
 

@@ -268,7 +268,8 @@ class Realm {
           isCopy,
         )
         this.#moments.set(to, judged.moment)
-        answer = `whole ${judged.micros.join(' ')}\t${JSON.stringify(judged.logged)}\t${JSON.stringify(judged.reached)}\n${judged.lines.join('\n')}`
+        const details = [judged.logged, judged.reached, judged.failures].map((list) => JSON.stringify(list))
+        answer = `whole ${judged.micros.join(' ')}\t${details.join('\t')}\n${judged.lines.join('\n')}`
       } finally {
         this.native.answer(ticket, answer)
       }

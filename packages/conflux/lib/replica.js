@@ -10,7 +10,7 @@ const { changeHashOf, patchBetween } = require('./changes')
 const { Check } = require('./check')
 const { withConsole } = require('./console')
 const { Broken, violationOf } = require('./container')
-const { NOTHING, REMOVAL, failed, isChange, isRefusal, lineOf, lineOfParts } = require('./decision')
+const { NOTHING, REMOVAL, failed, isChange, isRefusal, lineOf, lineOfParts, stackOf } = require('./decision')
 const { Kinds } = require('./kinds')
 const { isScheduled, replacementOf, scheduledCall, withoutSchedule, withoutWrapper } = require('./mutations')
 const { WAY_FORWARD, warnOnce } = require('./options')
@@ -61,6 +61,7 @@ const { CALL, MIGRATION, Overgrown, roomAction, withinGrowth } = require('./weig
  * @typedef {object} Judged what is known about the calls of a batch, apart from their decisions
  * @property {number[]} micros the time of each call
  * @property {[number, string][]} reached the other rooms that they have reached, each with the position of its call
+ * @property {[number, string | null, string][]} failures the position of each failed call, the name of its function, and its line
  */
 
 /**
@@ -306,7 +307,7 @@ class Replica {
    */
   judge(which, moment, base, batch, kept, calls, requesters, isCopy = false) {
     /** @type {Judged} */
-    const known = { micros: [], reached: [] }
+    const known = { micros: [], reached: [], failures: [] }
     const judge = () => this.#judge(which, moment, base, batch, kept, calls, requesters, isCopy, known)
     const [judged, logged] =
       this.#options.audits && !isCopy ? withConsole(judge, () => known.micros.length) : [judge(), []]
@@ -317,7 +318,7 @@ class Replica {
    * @param {number} which @param {Moment} moment @param {number} base @param {Batch} batch @param {KeptSeeds} kept @param {any[]} calls
    * @param {(User | string | null)[]} requesters @param {boolean} isCopy @param {Judged} known is filled
    */
-  #judge(which, moment, base, batch, kept, calls, requesters, isCopy, { micros, reached }) {
+  #judge(which, moment, base, batch, kept, calls, requesters, isCopy, { micros, reached, failures }) {
     const edition = this.editions.all[which]
     const check = isCopy ? null : this.#check
     /** @type {string[]} */
@@ -340,8 +341,10 @@ class Replica {
         kept[nth] === undefined ? [batch, nth] : [{ ...batch, seed: kept[nth][0] }, kept[nth][1]]
       const turn = { check, edition, index, batch, nth, drawn, position, whole: moment.state }
       let performed = this.#performed(turn, call, requester, moment.step)
-      // A scheduled call without an effect must not hold up the room's other timers.
       const { decision } = performed
+      if (decision.kind === 'failed')
+        failures.push([nth, this.#scheduled(turn, call)?.mutation ?? call.name, lineOf(decision)])
+      // A scheduled call without an effect must not hold up the room's other timers.
       const replacement = isScheduled(call) ? replacementOf(call, decision) : undefined
       if (replacement !== undefined) {
         const replacing = {
@@ -416,7 +419,7 @@ class Replica {
       return { decision, line, step }
     } catch (error) {
       if (!(error instanceof Broken)) throw error
-      return { decision: failed(error.message) }
+      return { decision: { ...failed(error.message), stack: stackOf(error.cause) } }
     }
   }
 
@@ -499,11 +502,16 @@ class Replica {
     return { decision: failed(`the parts of ${call.name} ${MESSAGES.longActions(length, LENGTH_MAX)}`) }
   }
 
-  /** Returns the mark of the timer or the effect that a call is for, if it has one. @param {Turn} turn @param {Call} call */
-  #scheduledRepeat({ edition, whole, drawn }, call) {
-    if (!isScheduled(call)) return undefined
+  /** Resolves a call that is for a timer or an effect. @param {Turn} turn @param {Call} call */
+  #scheduled({ edition, whole, drawn }, call) {
+    if (!isScheduled(call) || roomMismatch(edition.container, call.room) !== undefined) return undefined
     const schedule = edition.in(call.room).scheduleIn(stateIn(whole, call.room))
-    const request = scheduledCall(schedule, call.name, call.args, drawn.time)?.request
+    return scheduledCall(schedule, call.name, call.args, drawn.time)
+  }
+
+  /** Returns the mark of the timer or the effect that a call is for, if it has one. @param {Turn} turn @param {Call} call */
+  #scheduledRepeat(turn, call) {
+    const request = this.#scheduled(turn, call)?.request
     return request !== undefined && 'repeat' in request ? request.repeat : undefined
   }
 

@@ -65,7 +65,8 @@ function inRoom(room, work) {
   try {
     return work()
   } catch (error) {
-    throw error instanceof Broken ? new Broken(`room ${JSON.stringify(room)}: ${error.message}`) : error
+    if (!(error instanceof Broken)) throw error
+    throw new Broken(`room ${JSON.stringify(room)}: ${error.message}`, { cause: error.cause })
   }
 }
 
