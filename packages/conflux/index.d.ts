@@ -974,6 +974,8 @@ declare namespace conflux {
       | 'rooms_sleep'
       | 'history_failed'
       | 'invalid'
+    /** For the code `failed`: the id by which `conflux failures` finds the report. */
+    id?: string
     /** For a rejection: the index of the state that the method saw. */
     index?: number
     /** For a rejection: the data that the method passed with the message. */

@@ -18,6 +18,8 @@ export class ConfluxError extends Error {
   reason?: 'held' | 'overloaded'
   /** With the reason `held`: the id of the hold. */
   hold?: string
+  /** For the code `failed`: the id by which `conflux failures` finds the report. */
+  id?: string
   /** For a rejection: the index of the state that the method saw. */
   index?: number
   /** For an `unknown` outcome: pass it to `outcome`, or to `performWithIndex` to repeat the call safely. */

@@ -30,7 +30,7 @@ export { ConfluxError }
  * @property {number} [timeout] of performs and queries, in milliseconds
  */
 
-/** @typedef {{ code: string, message?: string, data?: unknown, reason?: string, hold?: string, at?: string }} NodeError */
+/** @typedef {{ code: string, message?: string, data?: unknown, reason?: string, hold?: string, at?: string, id?: string }} NodeError */
 
 /**
  * The end of one try. Without `answer` and `error`, no node has answered.

@@ -29,11 +29,11 @@ export interface History {
 
 /** Selects calls from the log. */
 export interface LogQuery {
-  /** Only calls of this method. It needs the option `audit`. */
+  /** Only calls of this method. A method's successful calls need the option `audit`. */
   method?: string
-  /** Only calls by this user. It needs the option `audit`. */
+  /** Only calls by this user. Successful calls need the option `audit`. */
   caller?: string
-  /** Only calls in this room. A call without an action has a room only with the option `audit`. */
+  /** Only calls in this room. A successful call without an action has a room only with the option `audit`. */
   room?: string
   /** Only calls that were rejected or failed. */
   rejected?: boolean
@@ -70,7 +70,7 @@ export interface CallResult<Action = any> {
   console?: string[]
 }
 
-/** One call in the log. Without the option `audit`, a call has no `method`, `args`, `caller` or `claims`. */
+/** One call in the log. Without the option `audit`, a call has no `args` or `claims`, and a successful one has no `method` or `caller`. */
 export interface LoggedCall<Action = any> extends CallResult<Action> {
   /** Identifies the call on all nodes. */
   id: string
@@ -88,7 +88,7 @@ export interface LoggedCall<Action = any> extends CallResult<Action> {
   parts?: { room: string; action: any }[]
   /** Whether an operator, a user or the leader itself made the call, if that is known. */
   source: 'operator' | 'user' | 'leader' | null
-  /** The name of the method, or `null` if the leader did not have the option `audit`. */
+  /** The name of the method, or `null` if the call has succeeded and the leader did not have the option `audit`. */
   method: string | null
   /** The arguments, or `null` if they were not recorded, were too large to record, or are hidden from the reader. */
   args: any[] | null
@@ -96,6 +96,8 @@ export interface LoggedCall<Action = any> extends CallResult<Action> {
   caller: string | null
   /** The claims of that user, if they were recorded. */
   claims: Record<string, any> | null
+  /** The id of the call's failure, as its caller and its report have it. */
+  failureId?: string
 }
 
 /** The result of `log`. By default, it has the newest 100 calls that match the query. */

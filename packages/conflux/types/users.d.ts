@@ -369,6 +369,8 @@ export class ConfluxError extends Error {
   reason?: FailureReason | Obstacle['reason']
   /** With the reason `held`: the id of the hold. */
   hold?: string
+  /** For the code `failed`: the 16 hexadecimal digits by which an operator finds the report. `message` ends with them, too. */
+  id?: string
   /** In `conflux dev` and with `revealErrors`: the file and line at which the container failed. `message` then has the real error. */
   at?: string
 }

@@ -1,7 +1,7 @@
 // The stored form of a user's outbox, and the rules for changing it. All tabs change it, each time in one atomic update.
 import { CALLS_MAX, bytesOf, randomHex } from '../connection.js'
 
-/** @typedef {{ outcome: string, message?: string, data?: unknown, reason?: string, at?: string }} Outcome as in a node's answer */
+/** @typedef {{ outcome: string, message?: string, data?: unknown, reason?: string, at?: string, id?: string }} Outcome as in a node's answer */
 
 /**
  * @typedef {object} StoredCall

@@ -153,7 +153,7 @@ export class Sender {
   receive({ outbox = 0, answers = [] }) {
     if (this.#decided === null) return
     this.#decided = Math.max(this.#decided, outbox)
-    for (const { outbox: isOurs, number, outcome, message, data, reason, hold, at } of answers) {
+    for (const { outbox: isOurs, number, outcome, message, data, reason, hold, at, id } of answers) {
       if (!isOurs) continue
       if (outcome === 'retry') {
         this.#onRetry(number, obstacleIn({ reason, hold }))
@@ -163,7 +163,7 @@ export class Sender {
       const isSettled = number <= highest(this.#outbox.record, isDone)
       if (outcome !== 'unknown' || isSettled) this.#included = Math.max(this.#included, number)
       const apply = (/** @type {OutboxRecord} */ record) => {
-        if (record.id === this.id) settle(record, number, { outcome, message, data, reason, at })
+        if (record.id === this.id) settle(record, number, { outcome, message, data, reason, at, id })
       }
       // If the outcome cannot be stored, a repeat gets it again.
       void this.#outbox.tryChange({ apply }).then(() => this.#sent.delete(number))

@@ -58,10 +58,10 @@ function unsafeIntegerIn(value) {
 /**
  * @param {string} subject
  * @param {string} code
- * @param {{ message?: string, data?: unknown, reason?: string, at?: string }} details
+ * @param {{ message?: string, data?: unknown, reason?: string, at?: string, id?: string }} details
  * @param {unknown} [args] those of the refused call
  */
-export function refusalOf(subject, code, { message = '', data, reason, at }, args) {
+export function refusalOf(subject, code, { message = '', data, reason, at, id }, args) {
   // A container in JavaScript never accepts such a number, so no earlier try has run. The node hides whether the method exists.
   const number = reason === 'unknown_method' ? unsafeIntegerIn(args) : undefined
   if (number !== undefined)
@@ -76,7 +76,8 @@ export function refusalOf(subject, code, { message = '', data, reason, at }, arg
     const what = message
       ? `failed: ${message}${at ? ` at ${at}` : ''}`
       : (REASONS[reason ?? ''] ?? "failed; the node's log has the reason")
-    return new ConfluxError(`${subject} ${what}`, code, { ...(reason && { reason }), ...(at && { at }) })
+    const more = { ...(reason && { reason }), ...(at && { at }), ...(id && { id }) }
+    return new ConfluxError(`${subject} ${what}${id ? ` (failure ${id})` : ''}`, code, more)
   }
   return new ConfluxError(`${subject} may have taken effect; the cluster no longer knows`, 'unknown')
 }
