@@ -356,7 +356,7 @@ export function mount(root) {
         ? `The filter skipped ${plural(unrecorded, 'call')} recorded without `
         : app.reach?.audit === false ||
             calls.some((call) => call.method === null && call.outcome !== 'upgrade')
-          ? 'Names, arguments and callers are recorded only with '
+          ? 'Arguments, and the names and callers of successful calls, are recorded only with '
           : null
     const lost = lostCalls()
     render(status, [summary, speed, lost, audit], () => [

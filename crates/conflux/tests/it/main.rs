@@ -10,6 +10,7 @@ mod deploy;
 mod disk;
 mod disks;
 mod effects;
+mod failed_calls;
 mod full;
 mod incident;
 #[cfg(feature = "keep")]

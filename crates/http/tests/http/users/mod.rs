@@ -53,7 +53,8 @@ async fn a_user_receives_no_secret_action_failure_or_index() {
     }
     let rejected = json!({"number": 2, "outcome": "rejected", "message": "empty", "data": 0});
     assert_eq!(anna.perform((2, 2), "note", json!([""])).await, rejected);
-    assert_eq!(anna.perform((3, 3), "crash", json!([])).await, json!({"number": 3, "outcome": "failed"}));
+    let crashed = anna.perform((3, 3), "crash", json!([])).await;
+    assert_eq!(crashed, json!({"number": 3, "outcome": "failed", "id": crashed["id"].as_str().expect("it has an id")}));
     let failing = [
         ("note_for_hunter2", json!([])),
         ("note_for_hunter2", json!(["a", "b"])),

@@ -99,7 +99,9 @@ async fn a_web_server_asks_as_its_user_and_learns_no_secret() {
     let rejected = r#"{"error":{"code":"rejected","message":"empty","data":0}}"#;
     assert_eq!(post("perform", r#"{"method":"note","args":[""]}"#).await, rejected);
     for (verb, body) in [("perform", r#"{"method":"crash"}"#), ("query", r#"{"view":"broken"}"#)] {
-        assert_eq!(post(verb, body).await, r#"{"error":{"code":"failed"}}"#);
+        let answer: serde_json::Value = serde_json::from_str(&post(verb, body).await).unwrap();
+        let id = answer["error"]["id"].as_str().expect("a failure has an id");
+        assert_eq!(answer, serde_json::json!({"error": {"code": "failed", "id": id}}));
     }
     let internal = post("perform", r#"{"method":"note_for_hunter2","args":["ben","hi"]}"#).await;
     assert_eq!(internal, post("perform", r#"{"method":"missing"}"#).await);
