@@ -9,6 +9,7 @@ mod dev_server;
 mod edits;
 #[cfg(target_os = "linux")]
 mod ending;
+mod failures;
 mod history;
 mod import;
 mod input;

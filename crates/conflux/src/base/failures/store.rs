@@ -258,3 +258,6 @@ fn shorten(text: &mut String, bytes_max: usize) {
     text.truncate(text.floor_char_boundary(bytes_max));
     text.shrink_to(bytes_max);
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,6 +8,7 @@ mod rooms;
 mod routes;
 mod signals;
 pub(crate) mod support;
+mod view_failures;
 mod www;
 
 use std::time::{Duration, Instant};
