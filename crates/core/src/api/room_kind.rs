@@ -1,11 +1,16 @@
 //! Kinds of room. The part of a room's name before the first `/` selects its state, methods and views.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::base::random::Random;
 use crate::base::room::RoomName;
 pub use crate::base::room::{NO_KIND, UnknownKind, kind_name};
 use crate::reflect::call::CallError;
+
+/// The methods by which the kind of `authKind()` is recognized, under any name.
+const ACCOUNT_METHODS: [&str; 3] = ["apply", "expire", "write"];
 
 /// The description of one kind of room.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +46,13 @@ impl RoomKind {
     #[must_use]
     pub fn room(&self, id: &str) -> RoomName {
         RoomName::new(&format!("{}/{id}", self.name)).expect("the kind and the id are valid")
+    }
+
+    /// Returns whether this is the kind that keeps the users' accounts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_accounts(&self) -> bool {
+        BTreeSet::from_iter(self.methods.iter().map(String::as_str)) == BTreeSet::from(ACCOUNT_METHODS)
     }
 
     /// Checks that this kind has a method.

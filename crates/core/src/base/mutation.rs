@@ -46,6 +46,9 @@ pub const REPEAT: &str = "(repeat)";
 /// The call `(each)(table, conditions, mutation, args)` lets an operator start a job in a room. Its result is the job's id.
 pub const EACH: &str = "(each)";
 
+/// The call `(edit)(patch, reason)` lets an operator apply a JSON patch to a room. Its result is `{reason, undo}`.
+pub const EDIT: &str = "(edit)";
+
 /// The call `(step)(id, number)` runs a job's mutation in its next room. The number only tells the steps apart, so that the leader
 /// can repeat each with its own random numbers. With `"rejection"` or `{failure}` as a third argument, it records that instead.
 pub const STEP: &str = "(step)";

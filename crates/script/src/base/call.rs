@@ -85,6 +85,11 @@ impl Method {
         Method { requester, ..self }
     }
 
+    /// Returns whether the call is an edit. For a user or an effect, that name is an unknown method's.
+    pub(crate) fn is_edit(&self) -> bool {
+        self.name() == mutation::EDIT && matches!(self.requester, Requester::Operator)
+    }
+
     pub(crate) fn requester(&self) -> &Requester {
         &self.requester
     }

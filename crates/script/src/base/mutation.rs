@@ -3,7 +3,7 @@
 //! The action's JSON is `{"type":NAME,"result":RESULT,"patch":[...]}`, without white space. It lacks `result` if the mutation has
 //! returned nothing, and `patch` in the copy that a request id remembers.
 
-pub(crate) use conflux_core::mutation::{ATTEMPT, OUTCOME, REPEAT, RESCHEDULE, TIMER};
+pub(crate) use conflux_core::mutation::{ATTEMPT, EDIT, OUTCOME, REPEAT, RESCHEDULE, TIMER};
 use conflux_core::plain_json;
 use serde::de::IgnoredAny;
 use serde_json::Value;

@@ -5,6 +5,7 @@
 //! errors and values that are not plain.
 
 mod change;
+mod edits;
 mod guard;
 mod jobs;
 mod mutations;
@@ -223,6 +224,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let mut decided = match is_scheduled {
             true if is_job_call(&call.method) => self.run_job_call(call, position, place, length_max)?,
             true => self.run_scheduled(call, position, place, length_max)?,
+            false if call.method.is_edit() => self.run_edit(&call.method, length_max)?,
             false => self.run_method(call, called, position, place, length_max)?,
         };
         if self.reaching.queued() > 0 {

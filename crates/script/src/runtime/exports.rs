@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conflux_core::lookups::UniqueRule;
+use conflux_core::mutation::EDIT;
 use conflux_core::reason::{Reason, STOPPED};
 use conflux_core::runtime::Reader;
 use conflux_core::tables::Declared;
@@ -117,6 +118,7 @@ impl ScriptKind {
     /// running.
     pub(crate) fn failure_of(&self, cut: Cut, method: &str, turn: Turn, options: &Options) -> Failure {
         let who = match turn {
+            _ if method == EDIT => "the check of the edited state".to_owned(),
             Turn::Method => method.to_owned(),
             Turn::Reducer => format!("reduce, for the action of {method},"),
             Turn::Invariant | Turn::Unknown if self.has_mutation(method) => method.to_owned(),

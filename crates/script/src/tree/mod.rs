@@ -12,11 +12,13 @@ mod keys;
 mod list;
 mod map;
 mod measure;
+pub(crate) mod operator_patch;
 pub(crate) mod patch;
 pub(crate) mod reads;
 mod rope;
 mod schedule;
 mod slots;
+pub(crate) mod undo;
 mod weight;
 
 use conflux_core::json_patch::Diff;

@@ -47,7 +47,7 @@ fn read_value<'de, D: Deserializer<'de>>(input: D) -> Result<Tree, D::Error> {
 }
 
 /// The keys that were added in front of others in one object, each under the key that it precedes.
-type Insertions = BTreeMap<Vec<u8>, Vec<u8>>;
+pub(super) type Insertions = BTreeMap<Vec<u8>, Vec<u8>>;
 
 impl Tree {
     /// Applies a patch, which is a JSON array of operations.
@@ -84,7 +84,7 @@ impl Tree {
     }
 
     /// Changes the value at a JSON pointer in place. Returns `None` if there is none.
-    fn at_pointer<R>(&mut self, pointer: &str, change: impl FnOnce(&mut Tree) -> R) -> Option<R> {
+    pub(super) fn at_pointer<R>(&mut self, pointer: &str, change: impl FnOnce(&mut Tree) -> R) -> Option<R> {
         if pointer.is_empty() {
             return Some(change(self));
         }
@@ -98,7 +98,7 @@ impl Tree {
     }
 
     /// Adds a key or an item that does not exist, or without a value removes one that does.
-    fn add_or_remove(&mut self, key: &str, added: Option<Tree>) -> Option<()> {
+    pub(super) fn add_or_remove(&mut self, key: &str, added: Option<Tree>) -> Option<()> {
         if self.is_list() {
             let at: usize = key.parse().ok()?;
             match added {
@@ -144,7 +144,7 @@ impl Tree {
     }
 
     /// Moves keys of an object in front of others.
-    fn move_keys(&mut self, insertions: &Insertions) -> Option<()> {
+    pub(super) fn move_keys(&mut self, insertions: &Insertions) -> Option<()> {
         let moved = std::collections::BTreeSet::from_iter(insertions.values().map(Vec::as_slice));
         let mut keys = Vec::with_capacity(self.len());
         self.each_property(|name, _| {
@@ -167,6 +167,6 @@ impl Tree {
 }
 
 /// Returns the key that one step of a JSON pointer names.
-fn unescaped(step: &str) -> Cow<'_, str> {
+pub(super) fn unescaped(step: &str) -> Cow<'_, str> {
     if step.contains('~') { step.replace("~1", "/").replace("~0", "~").into() } else { step.into() }
 }

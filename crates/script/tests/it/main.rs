@@ -6,6 +6,7 @@ mod across;
 mod check;
 mod common;
 mod drafts;
+mod edits;
 mod effects;
 mod forms;
 mod further_mutations;

@@ -21,9 +21,6 @@ use super::schedule::{self, MergeRules, Rule, WorkReport};
 use crate::archive::room_export::{ExportSource, version_of};
 use crate::fit::UniqueValues;
 
-/// The methods by which the kind of `authKind()` is recognized, under any name.
-const ACCOUNT_METHODS: [&str; 3] = ["apply", "expire", "write"];
-
 /// What an operator says about an import, beside its lines.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -174,8 +171,7 @@ impl<C: Container> Importer<C> {
     }
 
     fn has_accounts(&self, room: &RoomName) -> bool {
-        let kind = room_kind::find(kinds(self.container()), Some(room));
-        kind.is_some_and(|kind| BTreeSet::from_iter(kind.methods.iter().map(String::as_str)) == ACCOUNT_METHODS.into())
+        room_kind::find(kinds(self.container()), Some(room)).is_some_and(room_kind::RoomKind::has_accounts)
     }
 
     /// Returns the present state of a room of the scope, once.

@@ -123,7 +123,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         Ok(())
     }
 
-    fn has_ended(&self, own: &Tree) -> rquickjs::Result<bool> {
+    pub(super) fn has_ended(&self, own: &Tree) -> rquickjs::Result<bool> {
         let hook = Hook::Ended as usize;
         if !self.kind.has_hooks[hook] {
             return Ok(false);
