@@ -225,6 +225,7 @@ pub mod repair {
     pub use crate::api::jobs::JobStart;
     pub use crate::api::json::JsonRepairs;
     pub use crate::api::pending::{PendingChange, PendingReport};
+    pub use crate::api::room_edit::{EditReason, InvalidReason, RoomEdit};
     pub use crate::archive::import::{
         ExportLines, ImportError, ImportOptions, ImportPlan, RoomChange, fuzz_export, is_same_input, read_source,
     };

@@ -21,6 +21,7 @@ use crate::context::state_cache::States;
 use crate::context::timeline_cache::Timelines;
 use crate::devtools;
 use crate::handlers::admin;
+use crate::handlers::edit;
 use crate::handlers::editions;
 use crate::handlers::events::follow;
 use crate::handlers::events::subscribe;
@@ -91,6 +92,7 @@ fn routes() -> Vec<Route> {
         ("/state", Need::READ, get(read::state)),
         ("/provisional", Need::READ, get(read::provisional)),
         ("/rooms", Need::READ, get(read::rooms)),
+        ("/rooms/edit", Need::ADMIN, post(edit::edit)),
         ("/rooms/export", Need::READ, post(admin::export_rooms)),
         ("/rooms/hold", Need::ADMIN, post(repair::hold)),
         ("/rooms/holds", Need::READ, get(repair::holds)),

@@ -529,6 +529,7 @@ class Replica {
     const mismatch = roomMismatch(container, room)
     if (mismatch !== undefined) return failed(mismatch)
     if (name === EACH) return failed(needsScript('each'))
+    if (name === '(edit)') return failed(needsScript('an edit'))
     const isRemoval = name === null
     if (isRemoval) return stateIn(whole, room) === undefined ? NOTHING : REMOVAL
     const part = edition.in(room)

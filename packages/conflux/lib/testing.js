@@ -360,6 +360,13 @@ class Test {
       as: (/** @type {string} */ caller, claims = {}) => this.#userIn(userOf(caller, claims), room),
       perform: this.#performer(perform),
       each: this.#jobStarter(room),
+      edit: this.#performer((patch, reason = 'a test') =>
+        this.#node.operator.run({
+          verb: 'edit',
+          room,
+          args: checkedArguments('edit', [{ room, patch, reason }]),
+        }),
+      ),
       state,
       sql,
       published: (/** @type {string} */ name) =>

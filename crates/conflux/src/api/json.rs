@@ -20,6 +20,7 @@ use serde_json::Value;
 use crate::api::dry_run::UpgradeTrial;
 use crate::api::jobs::JobStart;
 use crate::api::pending::{PendingChange, PendingReport};
+use crate::api::room_edit::RoomEdit;
 use crate::api::upgrade::NewEdition;
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::import::{ExportLines, ImportError, ImportOptions, ImportPlan};
@@ -48,7 +49,7 @@ use crate::replica::pending::{PendingPart, PendingQuery};
 use crate::signals::Board;
 use crate::skip_reason::SkipReason;
 use crate::tables::{EarlierRun, Reading, RecordedRun, Tables};
-use crate::timeline::Timeline;
+use crate::timeline::{DryRun, Timeline};
 use conflux_core::runtime::Reader;
 use std::collections::BTreeMap;
 
@@ -454,7 +455,7 @@ pub trait JsonUsers: Send + Sync {
     fn changes(&self) -> BoxStream<'static, ()>;
 }
 
-/// The repairs of an operator: holds, timers, effects and jobs, and the steps that `conflux import` takes in order.
+/// The repairs of an operator: holds, edits, timers, effects and jobs, and the steps that `conflux import` takes in order.
 #[doc(hidden)]
 pub trait JsonRepairs: Send + Sync {
     /// Returns the cluster's present holds, the oldest first.
@@ -474,6 +475,12 @@ pub trait JsonRepairs: Send + Sync {
 
     /// Starts a job, and returns its id.
     fn start_job(&self, start: JobStart) -> BoxFuture<'static, Result<String, MemberError>>;
+
+    /// Performs an edit, regardless of its `dry_run`.
+    fn edit(&self, edit: RoomEdit) -> BoxFuture<'static, Result<JsonOutcome, MemberError>>;
+
+    /// Returns what an edit would do, and commits nothing.
+    fn try_edit(&self, edit: RoomEdit) -> BoxFuture<'static, Result<DryRun, MemberError>>;
 
     /// Checks the lines of an export, and describes what putting them would change.
     fn plan_import(

@@ -14,6 +14,7 @@ pub(crate) mod pending;
 pub(crate) mod perform;
 pub mod regression;
 mod repair;
+pub(crate) mod room_edit;
 mod room_effect;
 pub(crate) mod snapshot;
 mod tables;

@@ -13,9 +13,11 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
 use crate::api::jobs::JobStart;
-use crate::api::json::JsonRepairs;
+use crate::api::json::{JsonOutcome, JsonRepairs};
+use crate::api::json_node::to_json_outcome;
 use crate::api::node::Node;
 use crate::api::pending::{PendingChange, PendingReport};
+use crate::api::room_edit::RoomEdit;
 use crate::archive::import::{
     ExportLines, ImportError, ImportOptions, ImportPlan, Importer, SoleRoom, TargetCluster, check_claims,
     is_same_input, plan,
@@ -26,6 +28,7 @@ use crate::node::health::jobs::JobList;
 use crate::node::leader_requests::MemberError;
 use crate::replica::pending::{PendingPart, PendingQuery};
 use crate::tables::Claim;
+use crate::timeline::DryRun;
 
 /// A batch puts at most this many rooms, and takes no further one once it has the size of a piece. Other calls wait behind it.
 const BATCH_ROOMS: usize = 64;
@@ -260,6 +263,16 @@ impl<C: Container> JsonRepairs for Node<C> {
     fn start_job(&self, start: JobStart) -> BoxFuture<'static, Result<String, MemberError>> {
         let node = self.clone();
         async move { Node::start_job(&node, start).await }.boxed()
+    }
+
+    fn edit(&self, edit: RoomEdit) -> BoxFuture<'static, Result<JsonOutcome, MemberError>> {
+        let node = self.clone();
+        async move { node.edit_room(edit).await.map(to_json_outcome::<C>) }.boxed()
+    }
+
+    fn try_edit(&self, edit: RoomEdit) -> BoxFuture<'static, Result<DryRun, MemberError>> {
+        let node = self.clone();
+        async move { Node::try_edit(&node, edit).await }.boxed()
     }
 
     fn plan_import(

@@ -27,18 +27,29 @@ pub fn read_bytes(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<Vec<u8>>
     bytes_of(&File::open(path)?, bytes_max)
 }
 
+/// Like [`read`], for an input such as a pipe.
+#[doc(hidden)]
+pub fn read_from(input: impl Read, bytes_max: u64) -> io::Result<String> {
+    text_of(&bytes_within(input, bytes_max)?)
+}
+
 /// Reads all bytes of a file, which may be a pipe. Checks the length before allocating.
 pub(crate) fn bytes_of(file: &File, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let too_long = || {
-        let message = format!("it is longer than {bytes_max} bytes: is it the right file?");
-        io::Error::new(io::ErrorKind::FileTooLarge, message)
-    };
     if file.metadata()?.len() > bytes_max {
-        return Err(too_long());
+        return Err(too_long(bytes_max));
     }
+    bytes_within(file, bytes_max)
+}
+
+fn bytes_within(input: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > bytes_max { Err(too_long()) } else { Ok(bytes) }
+    input.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max { Err(too_long(bytes_max)) } else { Ok(bytes) }
+}
+
+fn too_long(bytes_max: u64) -> io::Error {
+    let message = format!("it is longer than {bytes_max} bytes: is it the right file?");
+    io::Error::new(io::ErrorKind::FileTooLarge, message)
 }
 
 pub(crate) fn text_of(bytes: &[u8]) -> io::Result<String> {

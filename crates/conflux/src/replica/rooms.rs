@@ -1,8 +1,11 @@
 //! Addresses the rooms of a container by name.
 
+use conflux_core::addressing::RoomAddressError;
 pub(crate) use conflux_core::addressing::{check_room, method_in};
+use conflux_core::mutation::EDIT;
 use conflux_core::reason::{ROOM_FULL, TOO_MANY_ROOMS};
 use conflux_core::room_access::{changed_rooms, only_moves};
+use conflux_core::sleep::has_mutations;
 use conflux_core::{CallError, Container, Payload, PayloadError, RoomName};
 use serde_json::Value;
 
@@ -20,6 +23,32 @@ pub(crate) fn leader_method<C: Container>(
     })
 }
 
+/// The reason why a container gets no edit.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EditCallError {
+    #[error(
+        "the container has no mutations, so only its reducer may change the state: call a method, or import the room"
+    )]
+    NoMutations,
+    #[error(transparent)]
+    Room(#[from] RoomAddressError),
+    #[error(transparent)]
+    Arguments(#[from] CallError),
+}
+
+/// Builds an operator's edit from its patch and its reason.
+pub(crate) fn edit_method<C: Container>(
+    container: &C,
+    room: Option<&RoomName>,
+    arguments: Vec<Value>,
+) -> Result<C::Method, EditCallError> {
+    if !has_mutations(container) {
+        return Err(EditCallError::NoMutations);
+    }
+    check_room(container, room)?;
+    Ok(leader_method(container, room, EDIT, arguments)?)
+}
+
 /// Builds a user's call that [`method_in`] has refused because its method is unknown or its room is missing. Returns
 /// `None` unless the container's type of methods can express it, and the leader is certain to fail it.
 pub(crate) fn invalid_method<C: Container>(
@@ -28,6 +57,10 @@ pub(crate) fn invalid_method<C: Container>(
     name: &str,
     arguments: Vec<Value>,
 ) -> Option<C::Method> {
+    // The leader would run this call from an operator's outbox, whose role may not allow edits.
+    if name == EDIT {
+        return None;
+    }
     let is_refused = |method: &C::Method| container.users().allows(method).is_err();
     if room.is_some() && !conflux_core::addressing::kinds(container).is_empty() {
         let method = container.rooms()?.in_room(room?, C::Method::from_call(name, arguments).ok()?);

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use conflux_core::audit::{AuditRecord, AuditedMethod};
+use conflux_core::mutation::EDIT;
 use conflux_core::{Container, DecidedCall, Failure, Header, Index, Payload, RoomName, Verdict, parts};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -149,6 +150,11 @@ pub(super) fn describe<C: Container>(header: &Header, call: &DecidedCall<'_, C>)
         }
     };
     let mut logged = LoggedCall { parts, ..entry(header, call.position, call.index, &call.session.node, result) };
+    // Only an operator makes edits, and only the action of a mutation has a name.
+    if matches!(call.verdict, Verdict::Action(action) if action.call_name().as_deref() == Some(EDIT)) {
+        logged.source = Some(CallSource::Operator);
+        logged.method = Some(EDIT.into());
+    }
     // A record with a method that this program no longer has counts as missing.
     if let Some(AuditRecord { requester, method }) = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok()) {
         let user = requester.caller();

@@ -174,6 +174,9 @@ pub struct DryRunQuery {
     pub caller: Option<String>,
     /// The user's claims.
     pub claims: Map<String, Value>,
+    /// Whether the call is an operator's edit. No request can set this.
+    #[serde(skip)]
+    pub(crate) is_edit: bool,
 }
 
 pub(super) fn invalid(why: impl ToString) -> TimelineError {

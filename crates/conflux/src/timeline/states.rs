@@ -15,7 +15,7 @@ use conflux_core::{
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::replica::rooms::{self, is_transition, method_in, room_too_large, state_text, too_many_rooms};
+use crate::replica::rooms::{self, edit_method, is_transition, method_in, room_too_large, state_text, too_many_rooms};
 use crate::tables::SelectRequest;
 use crate::timeline::answer::{
     CallOutcome, CallResult, DryRun, FailedAction, TimelineError, Viewed, Watched, WatchedChange,
@@ -329,7 +329,10 @@ impl<C: Container> Past<C> {
         // A test moves its clock without making a call.
         let test_clock = self.core.node.options.test_clock.as_ref().filter(|_| query.at.index.is_none());
         let stamps = test_clock.map_or(point.stamps, |clock| clock.stamps());
-        let method = method_in(&*container, room.as_ref(), &query.method, query.args.clone()).map_err(invalid)?;
+        let method = match query.is_edit {
+            true => edit_method(&*container, room.as_ref(), query.args.clone()).map_err(invalid)?,
+            false => method_in(&*container, room.as_ref(), &query.method, query.args.clone()).map_err(invalid)?,
+        };
         let node = self.core.node.clone();
         let session = SessionId { node: node.me().name.clone(), incarnation: node.me().incarnation, number: 0 };
         let call = Call { method, origin: Origin { session, number: CallNumber(1) } };

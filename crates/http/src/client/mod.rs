@@ -21,6 +21,7 @@ mod address;
 mod backoff;
 mod call_state;
 mod cluster_clock;
+mod edit;
 mod error;
 mod events;
 mod failover;

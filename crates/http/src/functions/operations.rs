@@ -89,6 +89,8 @@ enum Verb {
     EndReport,
     /// The process is about to exit because of the error in `args`.
     Crash,
+    /// Performs the edit that `args` has. Only the node of a test allows it.
+    Edit,
 }
 
 #[derive(Deserialize)]
@@ -394,6 +396,15 @@ impl Operations {
                 let error = conflux::plain_json::from_value(args.into_iter().next().unwrap_or_default());
                 self.failure_hook.set_fatal_error(error.map_err(invalid)?);
                 Err(value("null"))
+            }
+            Verb::Edit if self.advance.get().is_none() => {
+                Err(invalid("`edit` works only in the test of a script: pass `start` the name of a file"))
+            }
+            Verb::Edit => {
+                let edit =
+                    conflux::plain_json::from_value(args.into_iter().next().unwrap_or_default()).map_err(invalid)?;
+                let outcome = node.repairs().ok_or_else(|| invalid("this node has no edits"))?.edit(edit);
+                Ok(outcome.map(|it| it.map_or_else(invalid, answer_of)).boxed())
             }
             Verb::Progress => {
                 let call = attempt.and_then(|attempt| self.attempts().get(&attempt).cloned());

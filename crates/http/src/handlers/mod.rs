@@ -1,6 +1,7 @@
 //! The handlers of the routes.
 
 pub(crate) mod admin;
+pub(crate) mod edit;
 pub(crate) mod editions;
 pub(crate) mod events;
 pub(crate) mod failures;

@@ -187,6 +187,8 @@ async fn responses_match_the_documented_set_exactly() {
     for name in outcomes {
         walk.perform(&server, json!({"method": name, "args": [], "request_id": "x", "timeout_ms": 1})).await;
         walk.perform(&server, json!({"method": name, "proposed": true})).await;
+        let edit = json!({"patch": [], "reason": "a test", "request_id": name});
+        walk.ask(&server, "post /rooms/edit", "/rooms/edit", &headers, &edit.to_string()).await;
         walk.ask(&server, "/outcome/{request_id}", &format!("/outcome/{name}"), &[], "").await;
     }
     walk.ask(&server, "/outcome/{request_id}", "/outcome/undecided", &[], "").await;
@@ -344,6 +346,8 @@ async fn responses_match_the_documented_set_exactly() {
         for request_id in ["fill-1", ""] {
             let job = json!({"room": "a", "table": "users", "mutation": "fill", "request_id": request_id});
             walk.ask(&server, "post /jobs", "/jobs", &headers, &job.to_string()).await;
+            let edit = json!({"patch": [], "reason": "a test", "dry_run": true, "request_id": request_id});
+            walk.ask(&server, "post /rooms/edit", "/rooms/edit", &headers, &edit.to_string()).await;
         }
         walk.ask(&server, "get /rooms/holds", "/rooms/holds", &headers, "").await;
         walk.ask(&server, "post /rooms/hold", "/rooms/hold", &headers, r#"{"scope":{"prefixes":["a"]}}"#).await;

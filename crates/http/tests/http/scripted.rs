@@ -5,8 +5,9 @@ use conflux::incident::RecordError;
 use conflux::metrics::JobList;
 use conflux::repair::{
     ExportLines, HoldChange, ImportError, ImportOptions, ImportPlan, JobStart, JsonRepairs, PendingChange, PendingPart,
-    PendingQuery, PendingReport, RoomHold,
+    PendingQuery, PendingReport, RoomEdit, RoomHold,
 };
+use conflux::timeline::{DryRun, Reach};
 use conflux::{
     Backup, CallError, ClusterTime, CompactError, Compacted, Digest, Edition, Failure, Incarnation, Incident, Index,
     JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, MemberError, MemberStatus,
@@ -140,6 +141,17 @@ impl JsonRepairs for Scripted {
 
     fn start_job(&self, _: JobStart) -> BoxFuture<'static, Result<String, MemberError>> {
         self.leaders_answer("j".to_owned())
+    }
+
+    /// The request id names the outcome.
+    fn edit(&self, edit: RoomEdit) -> BoxFuture<'static, Result<JsonOutcome, MemberError>> {
+        self.leaders_answer(edit.request_id.as_deref().and_then(outcome).unwrap_or(JsonOutcome::Forgotten))
+    }
+
+    fn try_edit(&self, _: RoomEdit) -> BoxFuture<'static, Result<DryRun, MemberError>> {
+        let run =
+            json!({"index": 3, "outcome": "action", "action": {}, "differences": [], "history": Reach::default()});
+        self.leaders_answer(serde_json::from_value(run).expect("it has all fields"))
     }
 
     fn plan_import(&self, _: ImportOptions, _: ExportLines) -> BoxFuture<'static, Result<ImportPlan, ImportError>> {
