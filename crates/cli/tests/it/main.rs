@@ -31,6 +31,7 @@ mod released_in_place;
 mod released_rooms;
 mod released_tables;
 mod repair;
+mod room_edits;
 mod rooms;
 mod sleep;
 mod slow;

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use conflux_core::RoomName;
 
 use super::each::EachOptions;
+use super::edit::EditOptions;
 use super::failures::FailureOptions;
 use super::freshness::Freshness;
 use super::history::DiffOptions;
@@ -75,6 +76,19 @@ A room in which the mutation fails is set aside, and is retried. If the job can 
 {AT_HELP}
 {STATUS_HELP}"))]
     Each(EachOptions),
+    /// Correct a room's state with a JSON patch, or undo such an edit
+    #[command(after_help = format!("\
+Examples:
+  conflux edit --room shop/anna --reason 'ticket 17' patch.json --dry-run
+  echo '[{{\"op\": \"replace\", \"path\": \"/credit\", \"value\": 5}}]' | conflux edit --room shop/anna --reason 'ticket 17'
+  conflux edit --undo 8140 --reason 'wrong ticket'
+
+Prints {{\"index\": ..., \"action\": ...}}, or {{\"rejected\": ...}} with status 3. A failed `test`, the invariant and `unique` reject an
+edit. An undo is rejected if the edited values have changed since. The log keeps each edit with its reason.
+An edit needs the admin role, and a script with mutations.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Edit(EditOptions),
     /// Run SQL on the tables of all rooms, or save them as a file
     #[command(after_help = format!("\
 Examples:

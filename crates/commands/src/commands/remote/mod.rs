@@ -3,6 +3,7 @@
 mod args;
 mod download;
 mod each;
+mod edit;
 mod exit_status;
 mod export;
 mod failures;
@@ -86,6 +87,7 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::Perform(call) => call.perform(name),
         RemoteCommand::Import(options) => options.run(name),
         RemoteCommand::Each(options) => options.run(name),
+        RemoteCommand::Edit(options) => options.run(name),
         RemoteCommand::Sql(options) => options.run(),
         RemoteCommand::Outcome { request_id, at } => print_outcome(at.client()?.outcome(&request_id)),
         RemoteCommand::State { read, .. } if read.keep_key_file.is_some() => {
