@@ -20,7 +20,7 @@ pub(crate) fn note_failure(nth: usize, function: Option<String>, json: &str) {
         stack: Option<String>,
     }
     let stack = serde_json::from_str::<Written>(json).ok().and_then(|written| written.stack);
-    failure_notes::add(FailureNote { nth, failure: failure(json), function, room: None, stack });
+    failure_notes::add(FailureNote { nth, failure: failure(json), function, room: None, stack, is_rejection: false });
 }
 
 /// Parses the decision of a call in `room`, as `replica.js` writes it.

@@ -453,7 +453,10 @@ impl Runtime<Self> for JsContainer {
         for (nth, function, line) in
             serde_json::from_str::<Vec<(usize, Option<String>, String)>>(failures).unwrap_or_default()
         {
-            note_failure(nth, function, line.trim_start_matches('F'));
+            match line.strip_prefix('F') {
+                Some(json) => note_failure(nth, function, json),
+                None => conflux::failure_notes::add_rejection(nth, function.unwrap_or_default()),
+            }
         }
         for (nth, room) in serde_json::from_str::<Vec<(usize, String)>>(reached).unwrap_or_default() {
             if let Ok(room) = &RoomName::new(&room) {

@@ -61,7 +61,7 @@ const { CALL, MIGRATION, Overgrown, roomAction, withinGrowth } = require('./weig
  * @typedef {object} Judged what is known about the calls of a batch, apart from their decisions
  * @property {number[]} micros the time of each call
  * @property {[number, string][]} reached the other rooms that they have reached, each with the position of its call
- * @property {[number, string | null, string][]} failures the position of each failed call, the name of its function, and its line
+ * @property {[number, string | null, string][]} failures the position of each call that has failed, or is scheduled and was rejected, the name of its function, and its line
  */
 
 /**
@@ -342,7 +342,7 @@ class Replica {
       const turn = { check, edition, index, batch, nth, drawn, position, whole: moment.state }
       let performed = this.#performed(turn, call, requester, moment.step)
       const { decision } = performed
-      if (decision.kind === 'failed')
+      if (decision.kind === 'failed' || (decision.kind === 'rejected' && isScheduled(call)))
         failures.push([nth, this.#scheduled(turn, call)?.mutation ?? call.name, lineOf(decision)])
       // A scheduled call without an effect must not hold up the room's other timers.
       const replacement = isScheduled(call) ? replacementOf(call, decision) : undefined

@@ -10,6 +10,7 @@ mod edits;
 #[cfg(target_os = "linux")]
 mod ending;
 mod failures;
+mod function_runs;
 mod history;
 mod import;
 mod input;

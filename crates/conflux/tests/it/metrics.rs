@@ -79,3 +79,16 @@ async fn the_origin_counts_unknown_and_never_proposed_calls() {
     channel.heal();
     close(nodes).await;
 }
+
+#[tokio::test]
+async fn calls_in_large_batches_are_all_counted() {
+    let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new());
+    let node = builder.open().await.expect("the options are good");
+    node.perform(append("first")).await.expect("it serves");
+    let calls = (0..200).map(|_| node.perform(append("next")));
+    assert!(futures_util::future::join_all(calls).await.iter().all(Result::is_ok));
+    let functions = node.metrics().functions;
+    let counts = Vec::from_iter(functions.iter().map(|it| (it.runs.done, it.runs.durations().count())));
+    assert_eq!(counts, [(201, 201)], "{functions:?}");
+    node.close().await;
+}

@@ -21,6 +21,8 @@ pub struct FailureNote {
     pub room: Option<RoomName>,
     /// The frames in the application's files, innermost first. Each line has one, such as `append (words.js:3)`.
     pub stack: Option<String>,
+    /// Whether the function has [rejected](add_rejection) instead. The failure is then empty, and makes no report.
+    pub is_rejection: bool,
 }
 
 thread_local! {
@@ -49,6 +51,12 @@ pub fn add(note: FailureNote) {
     });
 }
 
+/// Notes that `function` has rejected a timer, a step or an effect's outcome. Like their failures, that appears in no decision.
+pub fn add_rejection(nth: usize, function: String) {
+    let failure = Failure { message: String::new(), at: None };
+    add(FailureNote { nth, failure, function: Some(function), room: None, stack: None, is_rejection: true });
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,6 +68,7 @@ mod tests {
             function: None,
             room: None,
             stack: None,
+            is_rejection: false,
         }
     }
 

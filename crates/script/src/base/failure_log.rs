@@ -69,12 +69,15 @@ pub(crate) fn replace_visited(room: Option<RoomName>) -> Option<RoomName> {
 /// Reports the failure of the view that this thread has just run. `code` identifies the script.
 pub(crate) fn report(failure: &Failure, code: Digest) {
     assign_stack(0);
-    publish(FailureNote { nth: 0, failure: failure.clone(), function: None, room: None, stack: None }, code);
+    publish(
+        FailureNote { nth: 0, failure: failure.clone(), function: None, room: None, stack: None, is_rejection: false },
+        code,
+    );
 }
 
 /// Reports the failure of the `nth` call of the batch, which has run `function`. `room` is set for the step of a job.
 pub(crate) fn report_call(nth: usize, failure: Failure, function: String, room: Option<RoomName>, code: Digest) {
-    publish(FailureNote { nth, failure, function: Some(function), room, stack: None }, code);
+    publish(FailureNote { nth, failure, function: Some(function), room, stack: None, is_rejection: false }, code);
 }
 
 /// Adds the stack to a note, and passes the note on. The field `frames` of the event has one frame on each line.

@@ -11,7 +11,8 @@ use conflux_core::container::ACTION_BYTES_MAX;
 use conflux_core::mutation::STEP;
 use conflux_core::runtime::Reader;
 use conflux_core::{
-    BatchContext, Call, Caller, Decision, Digest, Failure, Index, Payload, Random, Reduction, RoomName, laps, long,
+    BatchContext, Call, Caller, Decision, Digest, Failure, Index, Payload, Random, Reduction, RoomName, failure_notes,
+    laps, long,
 };
 use serde_json::Value;
 
@@ -210,7 +211,7 @@ impl SharedHeap {
         let call = &calls[earlier.len()];
         let Some(method) = schedule::replacement(&call.method, last) else { return at.base };
         // The replacement changes the schedule, from which the name of the mutation is read.
-        let function = matches!(last, Decision::Failed(_)).then(|| self.script.name_of_call(state, &call.method));
+        let function = self.script.name_of_call(state, &call.method);
         let visited = if call.method.name() == STEP { failure_log::replace_visited(None) } else { None };
         self.replace_broken(heap);
         let calls = [Call { method, origin: call.origin.clone() }];
@@ -220,12 +221,13 @@ impl SharedHeap {
         };
         match outcomes.decisions.pop() {
             Some(action @ Decision::Action(_)) => {
-                // The failure of a timer appears in no decision.
-                if let Decision::Failed(failure) = std::mem::replace(last, action)
-                    && let Some(function) = function
-                    && self.purpose != HeapPurpose::Comparison
-                {
-                    failure_log::report_call(at.first, failure, function, visited, self.code);
+                // The failure or the rejection of a timer appears in no decision.
+                match std::mem::replace(last, action) {
+                    _ if self.purpose == HeapPurpose::Comparison => {}
+                    Decision::Failed(failure) => {
+                        failure_log::report_call(at.first, failure, function, visited, self.code)
+                    }
+                    _ => failure_notes::add_rejection(at.first, function),
                 }
             }
             _ => return at.base,

@@ -8,29 +8,36 @@ use conflux_core::sleep::{Transition, Tried};
 use conflux_core::{Batch, Container, Payload, Record, RoomName, Store, Verdict};
 use tokio::time::Instant;
 
-use crate::node::propose::Proposer;
 use crate::node::propose::intake::{payer_of, use_of};
-use crate::node::propose::leadership::DecidedBatch;
-use crate::node::propose::planner::Room;
+use crate::node::propose::leadership::{DecidedBatch, Leadership};
+use crate::node::propose::planner::{OwnCall, Room};
 use crate::node::propose::term::Term;
 use crate::node::propose::timing::{self, TimedCall};
 use crate::node::propose::trials::{CallOrigin, Called, Reviewed};
 use crate::node::scheduler::{Charge, Party, Receipt};
 
 impl<C: Container> Term<C> {
-    /// Charges one run of the methods of a batch. The `loaded` rooms have had a trial, which is paid for now.
+    /// Charges one run of the methods of a batch. The `loaded` rooms have had a trial, which is paid for now. If the run
+    /// stands, its calls are counted, too.
     pub(super) fn charge_run(
         &mut self,
-        proposer: &Proposer,
+        leadership: &Leadership<'_, C>,
         decided: &DecidedBatch<C>,
         origin: CallOrigin<'_>,
+        own_calls: &[OwnCall<C::Method>],
         loaded: &BTreeSet<RoomName>,
         reviewed: &[Reviewed],
     ) -> Receipt {
+        let proposer = leadership.proposer;
         let now = proposer.node.now();
         match &decided.tried {
-            Tried::Batch(Some(batch)) if self.call_timer.is_timing() => {
+            Tried::Batch(Some(batch)) => {
                 let mut calls = self.call_timer.end(batch, &decided.times, loaded);
+                self.count_runs(leadership, decided, &calls, own_calls, reviewed);
+                // A batch that is not timed has only calls of operators.
+                if !self.call_timer.is_timing() {
+                    return Receipt::of_operator();
+                }
                 let stalled = decided.times.stalled;
                 match origin {
                     CallOrigin::Nodes(_) => calls.retain(|timed| {
@@ -70,8 +77,7 @@ impl<C: Container> Term<C> {
                 });
                 self.scheduler.charge(charges, now)
             }
-            // A batch that is not timed has only calls of operators.
-            Tried::Batch(_) => Receipt::of_operator(),
+            Tried::Batch(None) => Receipt::of_operator(),
             // A trial is paid for with the run that follows it.
             Tried::Needs(_) => Receipt::of_included_run(),
         }

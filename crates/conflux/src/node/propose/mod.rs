@@ -48,6 +48,7 @@ mod received_calls;
 mod refused_calls;
 mod repairing;
 mod room_sizes;
+mod run_counts;
 mod scans;
 pub(crate) mod sequencer;
 mod serving;

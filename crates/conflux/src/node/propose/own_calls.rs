@@ -303,6 +303,7 @@ impl<C: Container> Term<C> {
         let run = BatchRun {
             requests,
             origin,
+            own_calls: calls,
             loads: &[],
             loaded: &BTreeSet::new(),
             trial_state: None,

@@ -9,6 +9,7 @@ use conflux_core::text::one_line;
 use conflux_core::{Digest, Failure, Payload, Presence, RoomName, Stamps, Wake};
 use tokio::time::Instant;
 
+use crate::base::failures::FunctionType;
 use crate::node::propose::open_effects::OpenEffects;
 use crate::node::propose::timer_budget::{
     TOO_MANY, TOO_MANY_SCHEDULED, TOO_SLOW, TimerCallKey, Try, Waking, key, no_effect,
@@ -71,6 +72,16 @@ pub(super) enum OwnCallJob {
     Upkeep(TimerCallKey),
     /// Advances or ends a job that `each` has started.
     Step,
+}
+
+impl OwnCallJob {
+    /// Returns the type that the call's function has in reports and metrics.
+    pub(super) fn function_type(&self) -> FunctionType {
+        match self {
+            OwnCallJob::Timer(_) | OwnCallJob::FollowingTimer | OwnCallJob::Step => FunctionType::Timer,
+            OwnCallJob::Outcome(_) | OwnCallJob::Upkeep(_) => FunctionType::Mutation,
+        }
+    }
 }
 
 /// The reason why one of the leader's own calls cannot run for now.

@@ -70,8 +70,16 @@ impl<C: Container> Term<C> {
             let may_run_again = trial_state.is_some() || self.has_reached || has_unnumbered;
             let copy = may_run_again.then(|| requests.clone());
             let origin = CallOrigin::Nodes(&called);
-            let run =
-                BatchRun { requests, origin, loads: &loads, loaded: &needed, trial_state, draw: &mut draw, stamps };
+            let run = BatchRun {
+                requests,
+                origin,
+                own_calls: &[],
+                loads: &loads,
+                loaded: &needed,
+                trial_state,
+                draw: &mut draw,
+                stamps,
+            };
             let (mut decided, discarded) = self.decide(leadership, run)?;
             if let Tried::Needs(rooms) = decided.tried {
                 needed.extend(rooms);

@@ -12,7 +12,6 @@ use crate::base::failures::{FunctionType, NewFailure};
 use crate::base::function_runs::FunctionName;
 use crate::calls::failure_id::{failure_id, is_reported};
 use crate::node::propose::leadership::{DecidedBatch, Leadership};
-use crate::node::propose::plan::OwnCallJob;
 use crate::node::propose::planner::OwnCall;
 use crate::node::propose::term::Term;
 use crate::node::propose::timing::has_run;
@@ -57,7 +56,7 @@ impl<C: Container> Term<C> {
             let only_frame = || failure.at.as_ref().map(|at| format!("<anonymous> ({at})"));
             leadership.proposer.node.activity.failures.report(NewFailure {
                 id: Some(failure_id(session.id(), *number, chosen.as_ref().map(|chosen| &*chosen.id))),
-                function_type: own_call.map_or(FunctionType::Mutation, |call| type_of(&call.job)),
+                function_type: own_call.map_or(FunctionType::Mutation, |call| call.job.function_type()),
                 function: FunctionName::in_room(&**store.container(), room, name).to_string(),
                 room: room.map(ToString::to_string),
                 caller: requester.caller().map(|caller| caller.id().to_owned()),
@@ -81,16 +80,9 @@ fn failure_of<'a, C: Container>(
         Verdict::Failed(failure) => Some((&**failure, note.filter(|note| note.failure == **failure))),
         // This action takes the place of the failure of a timer or a step.
         Verdict::Action(action) => {
-            let note = note?;
+            let note = note.filter(|note| !note.is_rejection)?;
             (action.call_name().as_deref() == Some(RESCHEDULE)).then_some((&note.failure, Some(note)))
         }
         _ => None,
-    }
-}
-
-fn type_of(job: &OwnCallJob) -> FunctionType {
-    match job {
-        OwnCallJob::Timer(_) | OwnCallJob::FollowingTimer | OwnCallJob::Step => FunctionType::Timer,
-        OwnCallJob::Outcome(_) | OwnCallJob::Upkeep(_) => FunctionType::Mutation,
     }
 }

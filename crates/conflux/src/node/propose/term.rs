@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::node::propose::Proposer;
 use crate::node::propose::intake::{Intake, Selected, WAITING_MAX, call_of, encoded_length, payer_of, room_of};
 use crate::node::propose::leadership::{DecidedBatch, Draw, Leadership, Work};
-use crate::node::propose::planner::{Planner, Room};
+use crate::node::propose::planner::{OwnCall, Planner, Room};
 use crate::node::propose::room_sizes::Measuring;
 use crate::node::propose::sleep::{Sleep, is_disk_full};
 use crate::node::propose::timing::{self, CallTimer};
@@ -53,6 +53,8 @@ pub(super) struct Changers {
 pub(super) struct BatchRun<'a, C: Container> {
     pub(super) requests: Vec<Request<C>>,
     pub(super) origin: CallOrigin<'a>,
+    /// The calls behind `requests` if the leader has made them. Otherwise it is empty.
+    pub(super) own_calls: &'a [OwnCall<C::Method>],
     /// The sleeping rooms that the calls see, sorted by name.
     pub(super) loads: &'a [(RoomName, Transition)],
     /// The rooms that a trial has caused to be loaded. They pay for both runs of their methods.
@@ -197,7 +199,7 @@ impl<C: Container> Term<C> {
         leadership: &mut Leadership<'_, C>,
         run: BatchRun<'_, C>,
     ) -> Result<(DecidedBatch<C>, Vec<Reviewed>), Stop> {
-        let BatchRun { requests, origin, loads, loaded, trial_state, draw, stamps } = run;
+        let BatchRun { requests, origin, own_calls, loads, loaded, trial_state, draw, stamps } = run;
         let proposer = leadership.proposer;
         let Intake { first_tries, user_calls, .. } = &self.intake;
         let has_payers =
@@ -216,8 +218,9 @@ impl<C: Container> Term<C> {
             reviewed.iter().all(|call| call.objection.is_none())
         };
         let work = Work { requests, first_tries, user_calls, is_timed, trial_state, draw, accepts };
-        let decided = leadership.decide(work, stamps).pay(|decided, _| match decided {
-            Ok(decided) => self.charge_run(proposer, decided, origin, loaded, &reviewed),
+        let unpaid = leadership.decide(work, stamps);
+        let decided = unpaid.pay(|decided, _| match decided {
+            Ok(decided) => self.charge_run(leadership, decided, origin, own_calls, loaded, &reviewed),
             // The node stops.
             Err(_) => Receipt::of_operator(),
         })?;

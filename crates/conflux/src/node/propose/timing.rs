@@ -9,15 +9,13 @@ use conflux_core::{Batch, Container, Payload, Record, Request, Requester, RoomNa
 use tokio::time::Instant;
 
 use crate::base::activity::{Activity, CallNotes};
+use crate::base::function_runs::OTHER;
 use crate::base::usage::Usage;
 use crate::node::propose::intake::{CallKey, maker_of, name_of, payer_of, use_of};
 use crate::node::scheduler::Scheduler;
 
 /// Without rooms, the times serve only the metrics. Of the batches with more calls than this, one in as many is measured.
 const SAMPLING: u32 = 16;
-
-/// Stands for the name of a call that the container does not declare.
-const UNDECLARED: &str = "(other)";
 
 /// The leader's work after a room has changed, in the order of [`HookTimes`], each with advice. The first two also
 /// cover the timers and effects of mutations, so they name no export.
@@ -112,12 +110,14 @@ pub(super) struct BatchTimes {
 pub(super) struct NamedCall {
     pub(super) key: CallKey,
     pub(super) room: Option<RoomName>,
-    method: Option<String>,
+    pub(super) method: Option<String>,
 }
 
 /// A call with the time that it has cost.
 pub(super) struct TimedCall<'a> {
     pub(super) call: &'a NamedCall,
+    /// The position of its record in the batch.
+    pub(super) position: usize,
     /// Whether the call was rejected or has failed.
     is_waste: bool,
     /// The time that the container has reported for the last run.
@@ -143,6 +143,11 @@ impl TimedCall<'_> {
         {
             scheduler.charge_waste(payer, || use_of(user, self.call.method.as_deref()), self.wasted(stalled), now);
         }
+    }
+
+    /// Returns the time without that of a trial.
+    pub(super) fn time_of_last_run(&self) -> Duration {
+        self.time / self.runs
     }
 
     /// Returns the time of a call that was rejected or has failed, without the `stalled` time of its batch.
@@ -173,7 +178,7 @@ pub(super) fn sum_by_room<'a>(calls: &[TimedCall<'a>]) -> BTreeMap<&'a RoomName,
 #[derive(Default)]
 pub(super) struct CallTimer {
     /// The container's methods. Callers can send any name, and only these appear in the statistics.
-    methods: BTreeSet<String>,
+    pub(super) methods: BTreeSet<String>,
     large_batches: u32,
     /// The calls of the present batch. Any of them may be refused, and is then recorded with its name.
     calls: Vec<NamedCall>,
@@ -216,7 +221,7 @@ impl CallTimer {
     /// method that is not an enum. The names of built-in calls are in parentheses, and users cannot make those calls.
     pub(super) fn declared_name<'a>(&self, call: &'a NamedCall, requester: &Requester) -> &'a str {
         let is_built_in = |name: &str| name.starts_with('(') && requester.caller().is_none();
-        call.method.as_deref().filter(|name| self.methods.contains(*name) || is_built_in(name)).unwrap_or(UNDECLARED)
+        call.method.as_deref().filter(|name| self.methods.contains(*name) || is_built_in(name)).unwrap_or(OTHER)
     }
 
     /// Divides the time of a batch among its calls. The calls in the `loaded` rooms have run twice.
@@ -262,7 +267,7 @@ impl CallTimer {
         // The records have the order of the noted calls, so one pass over both suffices.
         let mut noted = self.calls.iter();
         let mut calls = Vec::with_capacity(self.calls.len());
-        for record in batch.records.iter().filter(|record| has_run(record)) {
+        for (position, record) in batch.records.iter().enumerate().filter(|(_, record)| has_run(record)) {
             let Record::Call { session, number, verdict, .. } = record else { continue };
             let Some(call) = noted.find(|call| call.key == (*session, *number)) else { continue };
             let is_waste = match verdict {
@@ -273,7 +278,7 @@ impl CallTimer {
                 }
                 _ => false,
             };
-            calls.push(TimedCall { call, is_waste, reported: None, runs: 1, time: Duration::ZERO });
+            calls.push(TimedCall { call, position, is_waste, reported: None, runs: 1, time: Duration::ZERO });
         }
         calls
     }

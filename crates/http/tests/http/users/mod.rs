@@ -383,3 +383,18 @@ mod slow {
         assert_eq!(new.next().await["code"], "unavailable");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_declared_names_are_counted() {
+    let cluster = Cluster::open(1, UserOptions::default()).await;
+    let mut page = Page::of(cluster.ports[0], "anna").await;
+    for (number, method) in (1..).zip(["invented", "note_for_hunter2"]) {
+        page.perform((number, number), method, json!(["anna", "text"])).await;
+    }
+    for (id, view) in (1..).zip(["edition", "broken", "invented"]) {
+        page.view(id, view, json!([])).await;
+    }
+    let functions = cluster.nodes[0].metrics().functions;
+    let counts = Vec::from_iter(functions.iter().map(|it| (&*it.function, it.runs.done > 0, it.runs.failed > 0)));
+    assert_eq!(counts, [("broken", false, true), ("edition", true, false)]);
+}
