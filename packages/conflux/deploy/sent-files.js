@@ -28,7 +28,7 @@ const resolved = (file) => path.resolve(process.env.INIT_CWD ?? '', file)
 const isFile = (file) => fs.statSync(resolved(file), { throwIfNoEntry: false })?.isFile() === true
 
 /** The options of `conflux edit` that take no value. */
-const EDIT_SWITCHES = new Set(['--dry-run', '--json', '--'])
+const EDIT_SWITCHES = new Set(['--dry-run', '--'])
 
 /**
  * Returns whether the word at a position is one that can name a command's input.
