@@ -1,7 +1,7 @@
 // The details of one call: its difference, its action, and the states around it.
 
 import { poll } from './api.js'
-import { app, editAction, may, reachableNodes, subscribe, travel } from './app.js'
+import { app, editAction, may, reachableNodes, showFailure, subscribe, travel } from './app.js'
 import {
   button,
   code,
@@ -19,8 +19,9 @@ import {
   render,
   table,
 } from './dom.js'
+import { callerLink, roomLink } from './filters.js'
 import { advances, callerOf, outcomeBadge } from './log-entry.js'
-import { emptiesSchedule, isMutation, isOfState, scheduleChanges, scheduled } from './mutation.js'
+import { editOf, emptiesSchedule, isMutation, isOfState, scheduleChanges, scheduled } from './mutation.js'
 import { createTree } from './tree.js'
 import {
   claimsText,
@@ -86,12 +87,12 @@ const runOf = (noted) =>
 function argumentsOf(call) {
   if (call.args) return call.args.length > 0 && part('Arguments', jsonBlock(call.args))
   if (call.outcome === 'upgrade') return null
-  const reason =
-    call.method === null
-      ? ['Arguments are recorded only with ', code('--audit'), '.']
-      : may('admin')
-        ? 'The arguments were too large to record.'
-        : ['Only the role ', code('admin'), ' sees arguments and claims.']
+  const isUnaudited = call.method === null || (may('admin') && app.reach?.audit === false)
+  const reason = isUnaudited
+    ? ['Arguments are recorded only with ', code('--audit'), '.']
+    : may('admin')
+      ? 'The arguments were too large to record.'
+      : ['Only the role ', code('admin'), ' sees arguments and claims.']
   return part('Arguments', muted(reason))
 }
 
@@ -113,7 +114,9 @@ function scheduleOf(patch, title) {
 function actionParts(action, place) {
   if (!isMutation(action)) return part(`Action${place}`, jsonBlock(action))
   return [
-    action.result !== undefined && part(`Result${place}`, jsonBlock(action.result)),
+    action.result !== undefined &&
+      editOf(action) === null &&
+      part(`Result${place}`, jsonBlock(action.result)),
     scheduleOf(action.patch, `Timers and effects${place}`),
     h('details', null, h('summary', null, `The action as JSON${place}`), jsonBlock(action)),
   ]
@@ -238,6 +241,8 @@ export function mountDetails(root, close) {
 
   /** @param {Call} call */
   function describe(call) {
+    const failureId = call.failure_id
+    const edit = editOf(call.action)
     controls = advances(call) ? editor(call) : null
     controls?.show()
     fill(
@@ -251,10 +256,11 @@ export function mountDetails(root, close) {
       controls?.elements,
       facts([
         ['Time', dateTime(call.time_ms)],
-        ['Room', call.room],
-        ['Called in', call.from ?? null],
-        ['Caller', callerOf(call) || null],
+        ['Room', call.room !== null && roomLink(call.room)],
+        ['Called in', call.from !== undefined && roomLink(call.from)],
+        ['Caller', call.caller === null ? callerOf(call) || null : callerLink(call.caller)],
         [call.outcome === 'upgrade' ? 'By' : 'Node', call.node],
+        ['Failure', failureId ? link(code(failureId), () => showFailure(failureId)) : null],
         ['Ran on', !advances(call) && link(`the state at index ${call.index}`, () => travel(call.index))],
       ]),
       call.reason
@@ -263,6 +269,8 @@ export function mountDetails(root, close) {
             clip(call.reason, 20_000),
           )
         : null,
+      edit &&
+        notice('info', h('strong', null, 'An operator’s edit. '), 'Reason: ', h('bdi', null, edit.reason)),
       call.outcome === 'nothing' && muted('The call was accepted, and did not change the state.'),
     )
     fill(

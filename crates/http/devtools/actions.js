@@ -4,6 +4,7 @@ import { mountDetails } from './action-details.js'
 import { poll } from './api.js'
 import { app, hasRooms, subscribe, update } from './app.js'
 import { arrange, button, code, debounce, empty, fill, h, icon, input, movedTo, render } from './dom.js'
+import { callerLink, roomLink } from './filters.js'
 import { advances, callerOf, ownAction, result, signature } from './log-entry.js'
 import { needsDifferences } from './mutation.js'
 import { clock, count, dateTime, plural, shortIds } from './values.js'
@@ -35,14 +36,12 @@ const rowOf = (call) =>
     cells('gridcell', [
       advances(call) ? call.index : h('span', { title: `Ran on the state at index ${call.index}` }, '–'),
       h('span', { title: dateTime(call.time_ms) }, clock(call.time_ms)),
-      h('span', { title: call.room }, shortIds(call.room ?? '')),
+      call.room !== null && roomLink(call.room, { isTabStop: false }),
       signature(call),
       result(call),
-      h(
-        'span',
-        { class: call.caller === null ? 'muted' : null, title: call.caller },
-        shortIds(callerOf(call)),
-      ),
+      call.caller === null
+        ? h('span', { class: 'muted' }, callerOf(call))
+        : callerLink(call.caller, { isTabStop: false }),
       call.node,
     ]),
   )
@@ -77,6 +76,7 @@ export function mount(root) {
   /** Positive for a few refreshes after one that skipped calls, so that the note does not flicker. */
   let sampling = 0
   let isPaused = false
+  let isTyping = false
   let isLoaded = false
   let missed = false
   let counted = { index: 0, ms: 0 }
@@ -99,7 +99,12 @@ export function mount(root) {
     type: 'search',
     placeholder: 'Caller',
     'aria-label': 'Only this caller',
-    oninput: debounce(() => update({ caller: caller.value.trim() }), 200),
+    oninput: () => {
+      isTyping = true
+      update({ caller: '' })
+      isTyping = false
+      typed()
+    },
   })
   const rejected = h('input', { type: 'checkbox', onchange: reload })
   const pause = button(null, () => setPaused(!isPaused), { class: 'pause' })
@@ -107,7 +112,7 @@ export function mount(root) {
     role: 'rowgroup',
     onclick: (event) => choose(callAt(event.target)),
     onkeydown,
-    onfocusin: (event) => setTabStop(event.target),
+    onfocusin: (event) => setTabStop(event.target.closest('[role=row]')),
   })
   const grid = h(
     'div',
@@ -186,7 +191,7 @@ export function mount(root) {
   /** @param {KeyboardEvent & {target: Node}} event */
   function onkeydown(event) {
     const call = callAt(event.target)
-    if (!call || event.altKey) return
+    if (!call || event.altKey || event.target instanceof HTMLButtonElement) return
     const opens = event.key === 'Enter' || event.key === ' '
     const next = opens ? call : movedTo(calls, calls.indexOf(call), event.key)
     if (!next) return
@@ -220,7 +225,9 @@ export function mount(root) {
   const filters = () => ({
     search: search.value.trim(),
     method: method.value.trim(),
+    // A click names one caller. A typed text is the beginning of an id, because the list shortens long ones.
     caller: app.caller,
+    caller_prefix: app.caller === '' && caller.value.trim().replace(/(…|\.{3})$/, ''),
     rejected: rejected.checked,
     room: app.room,
   })
@@ -409,7 +416,8 @@ export function mount(root) {
   poll(root, addOldValues, { every: 200 })
   setPaused(false)
   subscribe(['caller'], () => {
-    if (caller.value.trim() !== app.caller) caller.value = app.caller
+    if (isTyping) return
+    caller.value = app.caller
     reload()
   })
   subscribe(['node', 'epoch', 'room', 'role'], () => {

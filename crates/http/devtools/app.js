@@ -4,7 +4,7 @@
 // `root`. A panel reads `app`, changes it with `update`, and loads its data with `poll` of api.js.
 
 /** @typedef {'read' | 'perform' | 'admin'} Role */
-/** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'tables' | 'activity' | 'nodes' | 'editions'} Tab */
+/** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'tables' | 'functions' | 'pending' | 'activity' | 'nodes' | 'editions'} Tab */
 /** @typedef {{index: number, action: unknown}} Edit An `action` of `null` leaves the action out. */
 /** @typedef {{index: number | null, room: string | null, what_if: Edit[]}} Moment */
 /** @typedef {{name: string, share: number, runs?: {count: number, skipped: number, mean_ms: number}}} Busy A `share` of 1 is one processor. */
@@ -24,7 +24,7 @@
  * @typedef {{id: string, index: number, time_ms: number, node: string, room: string | null, source: string | null,
  *   method: string | null, args: unknown[] | null, caller: string | null, claims: unknown,
  *   outcome: 'action' | 'nothing' | 'rejected' | 'failed' | 'upgrade', action: unknown, reason: string | null, rejection: unknown,
- *   duration_us?: number, console?: string[], from?: string, parts?: {room: string, action: unknown}[]}} Call
+ *   failure_id?: string | null, duration_us?: number, console?: string[], from?: string, parts?: {room: string, action: unknown}[]}} Call
  */
 
 /**
@@ -32,6 +32,7 @@
  * @property {string | null} node The chosen node in `conflux dev`. Elsewhere `null`: requests go to the page's own node.
  * @property {DevCluster | null} cluster The cluster of `conflux dev`; `null` elsewhere.
  * @property {Role | null} role `null` until the node accepts the page. No panel polls until then.
+ * @property {string | null} site The name of the deployed site, behind the proxy of `deploy`.
  * @property {boolean} tokens Whether the node has tokens.
  * @property {string | null} offline Why the chosen node does not answer.
  * @property {Vitals | null} vitals Those of the chosen node, refreshed twice a second.
@@ -41,6 +42,7 @@
  * @property {number | null} index The index that the page shows; `null` for the live state.
  * @property {string | null} room The room that the page shows; `null` for all rooms.
  * @property {string} caller The caller whose calls and failures the page lists; empty for all callers.
+ * @property {string} failure The text by which the Functions tab searches for a failure's id; empty for none.
  * @property {Edit[]} edits The what-if edits, sorted by index.
  * @property {Edit[]} offered The replacements of a link, which run only after an `admin` accepts them.
  * @property {number | null} selected The index of the action whose details are open.
@@ -54,6 +56,7 @@ export const app = {
   node: null,
   cluster: null,
   role: null,
+  site: null,
   tokens: false,
   offline: null,
   vitals: null,
@@ -63,6 +66,7 @@ export const app = {
   index: null,
   room: null,
   caller: '',
+  failure: '',
   edits: [],
   offered: [],
   selected: null,
@@ -131,6 +135,9 @@ export const travel = (index) => update({ index })
 
 /** Opens the details of the action or upgrade at `index`. @param {number} index */
 export const showAction = (index) => update({ tab: 'actions', selected: index })
+
+/** Opens the report of a failure. @param {string} id */
+export const showFailure = (id) => update({ tab: 'functions', failure: id })
 
 /** Replaces an action in the what-if. `null` leaves it out, and `undefined` restores it. @param {number} index @param {unknown} action */
 export function editAction(index, action) {

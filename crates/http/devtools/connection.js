@@ -16,6 +16,7 @@ async function askAccess() {
     cluster,
     node: cluster && livingNode(cluster),
     tokens: body.tokens,
+    site: body.site ?? null,
     role: body.role,
     offline: null,
   })

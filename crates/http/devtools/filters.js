@@ -1,7 +1,7 @@
 // Links that filter the page by a caller or a room.
 
 import { update } from './app.js'
-import { button } from './dom.js'
+import { button, h, iconButton } from './dom.js'
 import { clip, shortIds } from './values.js'
 
 /**
@@ -20,7 +20,7 @@ function filterLink(filter, value, { tab = 'actions', isTabStop = true }) {
   function apply(event) {
     // The row around the link has an action of its own.
     event.stopPropagation()
-    update({ tab, selected: null, [filter]: value })
+    update({ tab, selected: null, failure: '', [filter]: value })
   }
   return button(clip(shortIds(value), 120), apply, {
     class: 'link filter',
@@ -45,3 +45,19 @@ export const callerLink = (id, options = {}) => filterLink('caller', id, options
  * @param {LinkOptions} [options]
  */
 export const roomLink = (name, options = {}) => filterLink('room', name, options)
+
+/**
+ * Shows a filter that applies, with a button that removes it.
+ *
+ * @param {string} label
+ * @param {string} value
+ * @param {() => void} remove
+ */
+export const filterChip = (label, value, remove) =>
+  h(
+    'span',
+    { class: 'filter-chip' },
+    h('span', { class: 'muted' }, label),
+    h('bdi', null, clip(shortIds(value), 80)),
+    iconButton('close', `Remove the filter ${label}`, remove, { 'data-key': `remove ${label}` }),
+  )

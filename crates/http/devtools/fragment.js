@@ -11,6 +11,7 @@ const indexOf = (text) => (text !== null && /^\d{1,15}$/.test(text) ? Number(tex
 function editsOf(text) {
   try {
     const edits = /** @type {any[]} */ (parseJson(text ?? '[]')).map(({ index, action = null }) => ({
+      failure: app.failure || null,
       index,
       action,
     }))
@@ -53,6 +54,7 @@ export function syncFragment(tabs) {
       index: indexOf(given.get('index')),
       room: given.get('room') || null,
       caller: given.get('caller') ?? '',
+      failure: given.get('failure') ?? '',
       selected: indexOf(given.get('action')),
       edits: edits.filter((edit) => !offered.includes(edit)),
       offered,
@@ -94,7 +96,19 @@ export function syncFragment(tabs) {
   })
   // Browsers limit the rate of `replaceState`, which a drag of the slider would exceed.
   subscribe(
-    ['tab', 'node', 'index', 'room', 'caller', 'selected', 'edits', 'offered', 'drawer', 'history'],
+    [
+      'tab',
+      'node',
+      'index',
+      'room',
+      'caller',
+      'failure',
+      'selected',
+      'edits',
+      'offered',
+      'drawer',
+      'history',
+    ],
     debounce(write, 150),
   )
 }

@@ -3,11 +3,14 @@
 import * as actions from './actions.js'
 import * as activity from './activity.js'
 import { app, may, subscribe, update } from './app.js'
+import { peers, watchCluster } from './cluster.js'
 import { connect, mountSignIn, signOut, takeTokenOfLink } from './connection.js'
 import { badge, button, h, iconButton, notice, prose, render } from './dom.js'
 import * as editions from './editions.js'
 import { syncFragment } from './fragment.js'
+import * as functions from './functions.js'
 import * as nodes from './nodes.js'
+import * as pending from './pending.js'
 import * as perform from './perform.js'
 import * as rooms from './rooms.js'
 import * as seeAs from './see-as.js'
@@ -24,6 +27,8 @@ const TABS = [
   ['see-as', 'See as', seeAs.mount],
   ['rooms', 'Rooms', rooms.mount],
   ['tables', 'Tables', tables.mount],
+  ['functions', 'Functions', functions.mount],
+  ['pending', 'Pending', pending.mount],
   ['activity', 'Activity', activity.mount],
   ['nodes', 'Nodes', nodes.mount],
   ['editions', 'Editions', editions.mount],
@@ -31,6 +36,13 @@ const TABS = [
 
 /** @param {string} id */
 const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id))
+
+/** `scrollIntoView` would also move the point from which the Tab key starts. @param {HTMLElement} control */
+function revealTab(control) {
+  const list = byId('tabs')
+  const { left, width } = control.getBoundingClientRect()
+  list.scrollLeft += left + width / 2 - list.clientWidth / 2
+}
 
 function mountTabs() {
   const tabs = TABS.map(([tab, label, mount]) => ({
@@ -76,6 +88,8 @@ function mountTabs() {
       one.control.ariaSelected = String(isShown)
       one.control.tabIndex = isShown ? 0 : -1
       one.panel.hidden = !isShown
+      // On a phone, the list of tabs scrolls.
+      if (isShown) requestAnimationFrame(() => revealTab(one.control))
       if (!isShown || one.isMounted) continue
       one.isMounted = true
       one.mount(one.panel)
@@ -135,13 +149,23 @@ function nodeChooser() {
   return h('label', { class: 'row muted' }, 'Node', select)
 }
 
+function roleBadge() {
+  if (!may('perform')) return badge('read-only', 'info')
+  if (app.site !== null) return badge('can write', 'warn')
+  return app.tokens && badge(`role: ${app.role}`)
+}
+
 function identity() {
   const root = h('div', { class: 'row' })
-  subscribe(['role', 'vitals'], () =>
-    render(root, [app.role, app.vitals?.node], () => [
+  subscribe(['role', 'site', 'vitals'], () =>
+    render(root, [app.role, app.site, app.vitals?.node], () => [
+      app.site !== null && h('strong', { class: 'site', title: app.site }, app.site),
       app.vitals && h('span', { class: 'muted' }, 'Node ', h('strong', null, app.vitals.node)),
-      app.tokens && badge(may('perform') ? `role: ${app.role}` : 'role: read (cannot perform)'),
-      app.tokens && button('Sign out', signOut, { class: 'quiet', 'data-key': 'sign-out' }),
+      roleBadge(),
+      // The proxy of a site holds the token.
+      app.tokens &&
+        app.site === null &&
+        button('Sign out', signOut, { class: 'quiet', 'data-key': 'sign-out' }),
     ]),
   )
   return root
@@ -154,15 +178,19 @@ function mountWorkspace() {
   whatIf.mount(byId('what-if'))
   whatIf.mountOffer(byId('offered'))
   nodes.mountStrip(byId('strip'))
+  watchCluster(showNotices)
   const own = app.cluster
     ? [nodeChooser(), button('Tour', () => startTour(byId('tour')), { id: 'start-tour' })]
     : [identity()]
   byId('controls').append(...own, mountDrawer())
 }
 
-subscribe(['offline', 'vitals', 'reach', 'room', 'tab'], () => {
+function showNotices() {
   const status = app.offline ? undefined : app.vitals?.status
+  // In `conflux dev`, the user has stopped the node.
+  const silent = app.cluster || !status?.quorum ? [] : peers().filter(({ role }) => role === 'silent')
   const problems = [
+    ...silent.map(({ name }) => `Node ${name} does not answer.`),
     status?.stopped && `This node has stopped: ${status.stopped}`,
     status?.mending &&
       'This node’s state diverged from that of the majority, and is being replaced. Do not rely on it.',
@@ -184,7 +212,9 @@ subscribe(['offline', 'vitals', 'reach', 'room', 'tab'], () => {
       ),
     problems.map((problem) => notice('warn', prose(String(problem)))),
   ])
-})
+}
+
+subscribe(['offline', 'vitals', 'reach', 'room', 'tab'], showNotices)
 
 let isMounted = false
 subscribe(['role'], () => {
@@ -192,7 +222,7 @@ subscribe(['role'], () => {
   if (app.role === null || isMounted) return
   isMounted = true
   mountWorkspace()
-  document.title = `${app.cluster?.file ?? location.host} · conflux devtools`
+  document.title = `${app.site ?? app.cluster?.file ?? location.host} · conflux devtools`
 })
 
 takeTokenOfLink()

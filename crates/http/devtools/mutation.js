@@ -33,6 +33,15 @@ export const isMutation = (action) =>
     (/** @type {any} */ step) => typeof step?.op === 'string' && typeof step.path === 'string',
   )
 
+/**
+ * Returns the result of an operator's edit, or `null` for any other action.
+ *
+ * @param {any} action
+ * @returns {{reason: string, undo: Operation[]} | null}
+ */
+export const editOf = (action) =>
+  action?.type === '(edit)' && typeof action.result?.reason === 'string' ? action.result : null
+
 /** Returns the keys of a JSON pointer. @param {string} pointer */
 const keysOf = (pointer) =>
   pointer
@@ -156,7 +165,9 @@ export const needsDifferences = (action) =>
  *
  * @param {MutationAction} action @param {PathChange[]} [differences] those of the states before and after it, if they are known
  */
-export function mutationLine({ patch, result }, differences) {
+export function mutationLine(action, differences) {
+  const { patch, result } = action
+  const edit = editOf(action)
   const ofState = differences?.filter(isOfState) ?? []
   const operations = patch.filter(({ path }) => keysOf(path)[0] !== SCHEDULE)
   const all = ofState.length > 0 ? ofState : operations
@@ -166,7 +177,8 @@ export function mutationLine({ patch, result }, differences) {
     all.length > SHOWN_MAX && h('span', { class: 'muted' }, 'and more'),
     ...scheduleChanges(patch).slice(0, SHOWN_MAX).map(scheduleText),
     emptiesSchedule(patch) && 'ends the last timer, effect or job',
-    result !== undefined && ['returns ', json(result, VALUE_CHARS_MAX)],
+    edit !== null && h('bdi', { class: 'muted' }, `“${clip(edit.reason, 80)}”`),
+    edit === null && result !== undefined && ['returns ', json(result, VALUE_CHARS_MAX)],
   ].filter(Boolean)
   if (parts.length === 0) return h('span', { class: 'muted' }, 'no change to the state')
   return parts.flatMap((part, nth) => [nth > 0 && ' · ', part])

@@ -4,6 +4,7 @@
 import { ACCOUNT_KIND } from './accounts.js'
 import { poll, post } from './api.js'
 import { MOMENT, app, hasRooms, isLive, kindOfRoom, moment, subscribe } from './app.js'
+import { argumentFields, signatureOf } from './arguments-form.js'
 import {
   badge,
   button,
@@ -18,6 +19,7 @@ import {
   notice,
   offer,
   patch,
+  render,
 } from './dom.js'
 import { isMutation, isOfState, mutationLine } from './mutation.js'
 import {
@@ -35,6 +37,9 @@ import {
 import { claimsText, count, differences, jsonBlock, oneLine, parseArguments, parseClaims } from './values.js'
 
 /** @typedef {import('./performs.js').Draft} Draft */
+
+/** The same call within this time is a double click, or a key that is held down. */
+const REPEAT_MS = 500
 
 /** Marks an error of `parse` as caused by a field. @template T @param {HTMLElement} control @param {() => T} parse */
 function checked(control, parse) {
@@ -90,6 +95,16 @@ export function mount(root) {
   const room = input()
   const caller = input({ placeholder: 'none: an operator' })
   const claims = input({ class: 'mono', placeholder: '{ role: "admin" }' })
+  const argsField = field('Arguments', args, 'Between commas. Quotes are optional.')
+  const typedArgs = h('div', { class: 'stack arguments', role: 'group', 'aria-label': 'Fields of the call' })
+  const modes = ['Form', 'JSON'].map((label) =>
+    button(label, () => setJson(label === 'JSON'), { class: 'small' }),
+  )
+  const modeRow = h(
+    'div',
+    { class: 'row arguments-mode', role: 'group', 'aria-label': 'Way of entering' },
+    modes,
+  )
   const roomField = field('Room', room)
   const nodeField = field('Send to node', node)
   const claimsField = field('Claims', claims)
@@ -102,13 +117,56 @@ export function mount(root) {
   const target = () => (app.cluster ? node.value : null)
   /** Counts submissions, so that a slow dry run cannot replace a later result. */
   let turn = 0
+  let lastReal = { call: '', time: -Infinity }
+  /** @type {import('./arguments-form.js').Signatures | null} */
+  let signatures = null
+  /** The fields of the chosen call, if the contract describes it. @type {ReturnType<typeof argumentFields> | null} */
+  let described = null
+  /** The fields keep their values while another call is chosen. @type {Map<string, typeof described>} */
+  const forms = new Map()
+  let prefersJson = false
+
+  function showArguments() {
+    const signature = signatureOf(signatures, method.value, room.value)
+    const key = JSON.stringify([method.value, signature])
+    if (!forms.has(key)) forms.set(key, signature && argumentFields(signature))
+    described = forms.get(key) ?? null
+    render(typedArgs, key, () => described?.elements)
+    const usesForm = described !== null && !prefersJson
+    modeRow.hidden = described === null
+    modes[0].ariaPressed = String(usesForm)
+    modes[1].ariaPressed = String(!usesForm)
+    typedArgs.hidden = !usesForm
+    argsField.hidden = usesForm
+  }
+
+  const readArguments = () =>
+    described !== null && !prefersJson ? described.read() : checked(args, () => parseArguments(args.value))
+
+  /** @param {boolean} isJson */
+  function setJson(isJson) {
+    try {
+      if (isJson && !prefersJson) args.value = oneLine(readArguments()).slice(1, -1)
+    } catch {
+      // An incomplete form has no JSON, so the earlier text stays.
+    }
+    prefersJson = isJson
+    showPreview()
+  }
+
+  /** @param {Draft} draft */
+  function isRepeat(draft) {
+    const before = lastReal
+    lastReal = { call: JSON.stringify(draft), time: performance.now() }
+    return lastReal.call === before.call && lastReal.time - before.time < REPEAT_MS
+  }
 
   /** @returns {Draft} @throws an error whose `cause` is the field at fault */
   function read() {
     if (method.value === '') throw new Error('Call: the container has nothing to call.', { cause: method })
     return {
       method: method.value,
-      args: checked(args, () => parseArguments(args.value)),
+      args: readArguments(),
       room: hasRooms() && room.value !== '' ? room.value : null,
       caller: caller.value.trim() || null,
       claims: checked(claims, () => parseClaims(claims.value)),
@@ -116,7 +174,8 @@ export function mount(root) {
   }
 
   function showPreview() {
-    for (const control of [method, args, room, caller, claims]) control.ariaInvalid = null
+    showArguments()
+    for (const control of root.querySelectorAll('[aria-invalid]')) control.ariaInvalid = null
     try {
       fill(preview, draftLine(read()))
     } catch (error) {
@@ -146,6 +205,7 @@ export function mount(root) {
           cause: caller,
         })
       if (isReal) {
+        if (isRepeat(draft)) return
         fill(result)
         await perform(draft, target())
         return latest.scrollIntoView({ block: 'nearest' })
@@ -167,6 +227,7 @@ export function mount(root) {
 
   /** @param {Draft} draft */
   function load(draft) {
+    prefersJson = true
     method.value = draft.method
     args.value = oneLine(draft.args).slice(1, -1)
     room.value = draft.room ?? ''
@@ -263,7 +324,9 @@ export function mount(root) {
     },
     () => submit(false),
     h('div', { class: 'pair' }, field('What to call', method), nodeField),
-    field('Arguments', args, 'Between commas. Quotes are optional.'),
+    modeRow,
+    typedArgs,
+    argsField,
     roomField,
     h('div', { class: 'pair' }, field('Caller', caller), claimsField),
     preview,
@@ -319,5 +382,21 @@ export function mount(root) {
       if (method.value !== before) showPreview()
     },
     { every: 3000, on: ['index', 'room'], errors },
+  )
+  poll(
+    root,
+    async (api) => {
+      const [own, derived] = await Promise.all([
+        api.get('/inspect/signatures'),
+        app.cluster && api.get('/dev/contract', { node: null }),
+      ])
+      const loaded = { ...own, contract: own.contract ?? derived?.contract ?? null }
+      if (JSON.stringify(loaded) === JSON.stringify(signatures)) return
+      signatures = loaded
+      // A form must not replace arguments that the user has already typed.
+      prefersJson ||= !argsField.hidden && args.value !== ''
+      showPreview()
+    },
+    { every: 3000 },
   )
 }

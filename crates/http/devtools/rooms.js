@@ -4,28 +4,43 @@ import { ACCOUNT_KIND, AFTER_ACCOUNTS, isOfAccounts, withAccountsLast } from './
 import { ApiError, poll } from './api.js'
 import { MOMENT, app, isLive, moment, subscribe, update } from './app.js'
 import { leader, watchCluster } from './cluster.js'
-import { badge, button, card, code, empty, h, icon, input, link, muted, notice, patch, table } from './dom.js'
+import {
+  badge,
+  button,
+  card,
+  code,
+  debounce,
+  empty,
+  h,
+  icon,
+  input,
+  link,
+  muted,
+  notice,
+  patch,
+  table,
+} from './dom.js'
+import { filterChip } from './filters.js'
 import { jobList } from './jobs.js'
 import { SCHEDULE } from './mutation.js'
-import { callCode, clip, count, dateTime, duration, json, parseJson, plural, shortIds } from './values.js'
+import { searchRooms } from './room-input.js'
+import { dueBadge, effectTotals } from './schedule.js'
+import { callCode, clip, count, dateTime, json, parseJson, plural, shortIds } from './values.js'
 
 /**
  * @typedef {{id: string, kind: string, args: unknown, attempts: number | null, problem: string | null}} Effect
  * @typedef {{room: string | null, timer: {method: string, args: unknown[], due_in_ms: number} | null, effects: Effect[],
  *   effect_count: number, present: string[] | null, present_count: number, ended: boolean, asleep?: boolean, failure: string | null}} Agenda
- * @typedef {{index: number, room_count: number | null, agendas: Agenda[], more: boolean, kinds?: import('./app.js').RoomKind[]}} Agendas
- * @typedef {{kind: string, open: number, running: number, stuck: number, succeeded: number, given_up: number, problem: string | null}} Kind
+ * @typedef {{index: number, room_count: number | null, agendas: Agenda[], more: boolean, next?: string, kinds?: import('./app.js').RoomKind[]}} Agendas
  */
 
 const PAGE_ROOMS = 50
+const TIMERS_SHOWN = 100
+
+/** The most children that a node outlines at a time. */
+const OUTLINED_MAX = 1000
 
 const none = () => h('span', { class: 'muted' }, '–')
-
-/** @param {unknown} exact may be a raw value of `parseJson` */
-function due(exact) {
-  const ms = Number(JSON.stringify(exact))
-  return ms >= 0 ? badge(`in ${duration(ms)}`, 'info') : badge(`overdue by ${duration(-ms)}`, 'warn')
-}
 
 /**
  * The timers of a mutation have the leader's call `(timer)`, whose arguments are the first id and the number of the others.
@@ -34,9 +49,9 @@ function due(exact) {
  */
 function nextTimer(timer, length = 200) {
   const [id, others] = timer.args
-  if (timer.method !== '(timer)') return [callCode(timer, length), ' ', due(timer.due_in_ms)]
+  if (timer.method !== '(timer)') return [callCode(timer, length), ' ', dueBadge(timer.due_in_ms)]
   const more = Number(others) > 0 && h('span', { class: 'muted' }, ` and ${count(Number(others))} more`)
-  return [code(clip(shortIds(String(id)), length)), ' ', due(timer.due_in_ms), more]
+  return [code(clip(shortIds(String(id)), length)), ' ', dueBadge(timer.due_in_ms), more]
 }
 
 /** Reads a timer of a room's schedule. Long arguments cut its text. @param {import('./tree.js').Outline} outline */
@@ -48,9 +63,24 @@ function timerOf({ key, text, whole }) {
   return { id: key, call: { method: mutation, args }, time }
 }
 
-/** @param {{children: import('./tree.js').Outline[], count: number}} timers */
-function timerList({ children, count: total }) {
-  const timers = children.map(timerOf).toSorted((a, b) => a.time - b.time)
+/**
+ * Loads all timers of a room. The state has them in the order in which they were set, so any may be the next.
+ *
+ * @param {(query: object) => Promise<{index: number, children: import('./tree.js').Outline[], count: number}>} ask
+ * @param {import('./app.js').Moment} at
+ */
+async function loadTimers(ask, at) {
+  const query = { path: [SCHEDULE, 'timers'], limit: OUTLINED_MAX }
+  const { index, children, count: total } = await ask({ ...query, at })
+  for (let offset = OUTLINED_MAX; offset < total; offset += OUTLINED_MAX)
+    children.push(...(await ask({ ...query, at: { ...at, index }, offset })).children)
+  return children.map(timerOf)
+}
+
+/** @param {ReturnType<typeof timerOf>[]} all */
+function timerList(all) {
+  const total = all.length
+  const timers = all.toSorted((a, b) => a.time - b.time).slice(0, TIMERS_SHOWN)
   return card(
     ['Timers', badge(count(total))],
     table(
@@ -62,20 +92,22 @@ function timerList({ children, count: total }) {
         time === null ? none() : dateTime(time),
       ]),
     ),
-    total > timers.length && muted(`These are the ${count(timers.length)} that were set first.`),
+    total > timers.length && muted(`These are the ${count(timers.length)} that are due first.`),
   )
 }
 
 /**
- * Loads a page of rooms. Without a prefix, it leaves out those of the accounts.
+ * Loads a page of rooms. Without a filter, a list by name leaves out those of the accounts.
  *
- * @param {(query: object) => Promise<Agendas>} ask @param {{at: {room: string | null}, prefix?: string}} query
+ * @param {(query: object) => Promise<Agendas>} ask @param {{at: {room: string | null}, prefix?: string, search?: string, by_timer?: boolean}} query
  * @returns {Promise<Agendas & {hidesAccounts?: boolean}>}
  */
 async function loadRooms(ask, query) {
+  if (query.search) return searchRooms(ask, query)
   const page = await ask(query)
   const own = page.agendas.filter(({ room }) => !isOfAccounts(room))
-  if (query.at.room !== null || query.prefix || own.length === page.agendas.length) return page
+  if (query.at.room !== null || query.prefix || query.by_timer || own.length === page.agendas.length)
+    return page
   if (!page.more || !isOfAccounts(page.agendas.at(-1)?.room ?? null))
     return { ...page, agendas: own, hidesAccounts: true }
   const rest = await ask({ ...query, after: AFTER_ACCOUNTS })
@@ -199,24 +231,33 @@ const details = ({
   ),
 ]
 
-/** The leader's counters reveal a stuck effect in a room that is not on this page of the list. @param {Kind[]} kinds */
-const totals = (kinds) =>
-  kinds.length > 0 &&
-  card(
-    'Effects of all rooms, under this leader',
-    table(
-      'Effects by kind',
-      ['Kind', 'Open', 'Running', 'Succeeded', 'Given up', 'Stuck'],
-      kinds.map((kind) => [
-        h('strong', null, kind.kind),
-        count(kind.open),
-        count(kind.running),
-        count(kind.succeeded),
-        count(kind.given_up),
-        kind.stuck > 0 ? [badge(`${count(kind.stuck)} stuck`, 'bad'), ' ', kind.problem] : '0',
-      ]),
-    ),
-  )
+/** @typedef {{prefix?: string, search?: string, by_timer?: boolean, after?: string}} RoomFilters */
+
+/**
+ * @param {RoomFilters} asked
+ * @param {Agendas} answer
+ */
+function listTitle({ search, by_timer: byTimer, after }, { room_count: rooms, agendas, more }) {
+  if (byTimer) return 'The next timers'
+  if (!search) return plural(rooms ?? 0, 'room')
+  return more || after ? 'Matching rooms' : plural(agendas.length, 'room')
+}
+
+/**
+ * @param {RoomFilters} asked
+ * @param {Agendas} answer
+ */
+function noRooms({ prefix, search, by_timer: byTimer, after }, { more }) {
+  if (more)
+    return empty(
+      'No match so far',
+      byTimer ? 'No matching room has one of the next timers.' : 'Continue the search with Next.',
+    )
+  if (prefix || search || after)
+    return empty('No room matches', byTimer && 'Only rooms with a timer are listed.')
+  if (byTimer) return empty('No room has a timer')
+  return empty('No rooms at this index', 'The first action in a room creates it.')
+}
 
 /** @param {HTMLElement} root */
 export function mount(root) {
@@ -225,17 +266,25 @@ export function mount(root) {
   /** The `after` of the next page, once the current one has loaded. @type {string | null} */
   let next = null
   const errors = h('div')
-  const title = h('div', { class: 'row grow' })
+  const title = h('div', { class: 'row rooms-title' })
   const content = h('div', { class: 'stack' })
-  const prefix = input({
+  /** The beginning of the names of the chosen kind's rooms. */
+  let prefix = ''
+  const search = input({
     type: 'search',
-    placeholder: 'Name starts with…',
-    'aria-label': 'Room name starts with',
-    oninput: () => turn([]),
+    placeholder: 'Search rooms',
+    'aria-label': 'Search rooms',
+    oninput: debounce(() => turn([]), 200),
   })
+  const order = h(
+    'select',
+    { 'aria-label': 'Order of the rooms', onchange: () => turn([]) },
+    h('option', { value: 'name' }, 'By name'),
+    h('option', { value: 'timer' }, 'By next timer'),
+  )
   const previous = button([icon('back'), 'Previous'], () => trail.length > 0 && turn(trail.slice(0, -1)))
   const following = button(['Next', icon('forward')], () => next !== null && turn([...trail, next]))
-  const tools = h('div', { class: 'row', hidden: true }, prefix, previous, following)
+  const tools = h('div', { class: 'row', hidden: true }, search, order, previous, following)
 
   /** @param {string[]} pages */
   function turn(pages) {
@@ -246,14 +295,20 @@ export function mount(root) {
 
   /** @param {string} name */
   function showKind(name) {
-    prefix.value = name
+    prefix = name
     turn([])
+    root.scrollTop = 0
   }
 
   const query = () => ({
     at: moment(),
     limit: PAGE_ROOMS,
-    ...(app.room === null && { prefix: prefix.value, after: trail.at(-1) ?? '' }),
+    ...(app.room === null && {
+      prefix,
+      search: search.value.trim(),
+      by_timer: order.value === 'timer',
+      after: trail.at(-1) ?? '',
+    }),
   })
 
   const refresh = poll(
@@ -276,16 +331,15 @@ export function mount(root) {
       const lists = rooms !== null && room === null
       const hasSchedule = !lists && agendas[0]?.timer?.method === '(timer)'
       const timers =
-        hasSchedule &&
-        (await post('/inspect/tree', { at: asked.at, path: [SCHEDULE, 'timers'], limit: 100 }, { node }))
+        hasSchedule && (await loadTimers((one) => post('/inspect/tree', one, { node }), asked.at))
       const jobs = status && rooms !== null && (await loadJobs(status, () => get('/jobs', { node })))
       if (JSON.stringify(asked) !== JSON.stringify(query())) return
       const leads = status?.role === 'leader'
-      next = more ? (agendas.at(-1)?.room ?? null) : null
+      next = answer.next ?? null
       tools.hidden = !lists
-      previous.hidden = following.hidden = !more && trail.length === 0
+      previous.hidden = following.hidden = next === null && trail.length === 0
       previous.ariaDisabled = String(trail.length === 0)
-      following.ariaDisabled = String(!more)
+      following.ariaDisabled = String(next === null)
 
       patch(
         title,
@@ -294,7 +348,7 @@ export function mount(root) {
         h(
           'h2',
           { class: 'headline' },
-          room !== null ? `Room ${room}` : lists ? plural(rooms, 'room') : 'Timer, effects and presence',
+          room !== null ? `Room ${room}` : lists ? listTitle(asked, answer) : 'Timer, effects and presence',
         ),
         h(
           'span',
@@ -308,6 +362,32 @@ export function mount(root) {
       )
       patch(
         content,
+        lists &&
+          prefix !== '' &&
+          h(
+            'div',
+            { class: 'row' },
+            filterChip('Kind', prefix, () => showKind('')),
+          ),
+        agendas.length === 0 && !hidesAccounts
+          ? room !== null
+            ? empty('This room does not exist at this index', 'Its first action creates it.')
+            : noRooms(asked, answer)
+          : lists
+            ? h(
+                'div',
+                { class: 'card room-list' },
+                table('Rooms', ['Room', 'Present', 'Next timer', 'Effects'], agendas.map(row)),
+              )
+            : details(agendas[0]),
+        timers && timerList(timers),
+        asked.by_timer && more && agendas.length > 0 && muted('The timers of further rooms are due later.'),
+        hidesAccounts &&
+          muted(
+            'The list leaves out ',
+            link('the rooms of the accounts', () => showKind(`${ACCOUNT_KIND}/`), 'accounts'),
+            '.',
+          ),
         jobs && jobList(jobs, room),
         lists &&
           kinds.length > 0 &&
@@ -324,36 +404,7 @@ export function mount(root) {
               ]),
             ),
           ),
-        lists &&
-          leads &&
-          totals(
-            status.effects.filter(
-              (/** @type {Kind} */ kind) => kind.open + kind.succeeded + kind.given_up > 0,
-            ),
-          ),
-        agendas.length === 0 && !hidesAccounts
-          ? room !== null
-            ? empty('This room does not exist at this index', 'Its first action creates it.')
-            : empty(
-                asked.prefix || asked.after ? 'No room matches' : 'No rooms at this index',
-                asked.prefix
-                  ? `No further name starts with “${asked.prefix}”.`
-                  : 'The first action in a room creates it.',
-              )
-          : lists
-            ? h(
-                'div',
-                { class: 'card room-list' },
-                table('Rooms', ['Room', 'Present', 'Next timer', 'Effects'], agendas.map(row)),
-              )
-            : details(agendas[0]),
-        timers && timerList(timers),
-        hidesAccounts &&
-          muted(
-            'The list leaves out ',
-            link('the rooms of the accounts', () => showKind(`${ACCOUNT_KIND}/`), 'accounts'),
-            '.',
-          ),
+        lists && leads && effectTotals(status.effects),
         !leads &&
           agendas.some((agenda) => agenda.effect_count > 0) &&
           muted(

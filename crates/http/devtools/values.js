@@ -101,9 +101,12 @@ function refuse(label, text, kind, example) {
   )
 }
 
+/** Returns the value of JSON or of a JavaScript literal, or `undefined` for any other text. @param {string} text */
+export const parseLiteral = (text) => tryJson(strict(text))
+
 /** Parses JSON or a JavaScript literal. @param {string} text */
 export const parseAction = (text) =>
-  tryJson(strict(text)) ?? refuse('Action', text, 'JSON other than null', '{"type": "add"}')
+  parseLiteral(text) ?? refuse('Action', text, 'JSON other than null', '{"type": "add"}')
 
 /** Like {@link parseAction}, for an object that may be omitted. @param {string} text @returns {object} */
 export const parseClaims = (text) =>

@@ -286,7 +286,7 @@ test('rooms show a timer and a stuck effect, in pages and in the past', async (t
   await shows(page, '.room-list', /<img src=x>[^]*close\(\)\s+in 2 h\s+1 open\s+1 stuck/)
   await click(page, 'Next', `${ROOMS} button`)
   await shows(page, ROOMS, /page 2[^]*shop 60/)
-  await type(page, 'Room name starts with', '<')
+  await type(page, 'Search rooms', '<')
   await shows(page, `${ROOMS} h2`, /^1 room$/m)
   await click(page, MARKUP, `${ROOMS} button`)
   await shows(page, ROOMS, /Room <img src=x>[^]*"to": "anna"[^]*stuck .*no function or webhook/)

@@ -65,7 +65,7 @@ impl<C: Container> Past<C> {
             listed.extend(rest.iter().zip(some).map(describe));
         }
         let methods = container.methods();
-        let views = container.users().views().map(Into::into).collect();
+        let views = container.users().views_and_selects().map(Into::into).collect();
         let kinds = conflux_core::addressing::kinds(&*container).to_vec();
         Ok(Agendas { index, room_count, agendas: listed, more, next, methods, views, kinds, history: self.reach() })
     }

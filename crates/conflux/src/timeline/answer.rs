@@ -367,7 +367,7 @@ pub struct Agendas {
     pub next: Option<String>,
     /// The names of the methods at that index.
     pub methods: Vec<String>,
-    /// The names of the views at that index.
+    /// The names of the views and selects at that index.
     pub views: Vec<String>,
     /// The kinds of room at that index, if the container has any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
