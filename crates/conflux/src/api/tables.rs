@@ -32,6 +32,7 @@ impl<C: Container> Node<C> {
 
     /// Runs one SQL statement on the container's [tables](Container::tables), for at most 30 s. It sees the rows of all rooms
     /// at one index, which includes every call that has ended at any node. `params` has the value of each `:name`.
+    /// Dropping the future interrupts the statement.
     ///
     /// # Errors
     /// Fails if the statement is wrong, writes or exceeds a limit, or if the tables cannot answer now.

@@ -1,6 +1,7 @@
 //! The handle through which the parts of a node share its tables.
 
 mod duplicates;
+mod inspecting;
 mod pinning;
 mod scanning;
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use conflux_core::lookups::AwakeRooms;
 use conflux_core::{Index, panics};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
 use tokio::time::{Instant, timeout};
 
@@ -24,7 +25,7 @@ use crate::tables::locking::lock;
 use crate::tables::moment::{TablesOrigin, Versions};
 use crate::tables::pin::PinSlot;
 use crate::tables::preparation::Preparations;
-use crate::tables::results::{BEHIND, SqlError, SqlRows, TableFault, TableFaultKind};
+use crate::tables::results::{BEHIND, SqlError, TableFault, TableFaultKind};
 use crate::tables::run::{SelectLife, SelectRequest};
 use crate::tables::scan::Mismatch;
 use crate::tables::schema::{Schema, TableSet};
@@ -60,8 +61,6 @@ impl SqlLane {
     }
 }
 
-const NO_TABLES: &str = "the container declares no tables: see docs/guide/tables.md";
-
 /// How far the writer has come.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct WriterProgress {
@@ -84,6 +83,8 @@ pub struct Tables {
     settled: Mutex<Option<Arc<Inspected>>>,
     /// The permits of each [`SqlLane`].
     readers: [Arc<Semaphore>; 2],
+    /// Each statement that runs on a duplicate of the tables in memory holds a clone.
+    duplicate_users: Arc<()>,
     progress: watch::Sender<WriterProgress>,
     requested: AtomicU64,
     wake: Notify,
@@ -122,6 +123,7 @@ impl Tables {
             copy: Arc::default(),
             settled: Mutex::default(),
             readers: SqlLane::ALL.map(|lane| Arc::new(Semaphore::new(lane.readers_max() as usize))),
+            duplicate_users: Arc::default(),
             progress: watch::channel(WriterProgress::default()).0,
             requested: AtomicU64::new(0),
             wake: Notify::new(),
@@ -358,67 +360,6 @@ impl Tables {
         format!("{BEHIND}: {}", self.notice().unwrap_or_else(|| "this node is still catching up".into()))
     }
 
-    /// Returns whether the file has the rows of the node's state.
-    fn are_current(&self) -> bool {
-        let settled = lock(&self.settled).clone();
-        settled.is_some_and(|rows| (rows.index, rows.resets) == self.origin.version())
-    }
-
-    /// Opens a connection to the rows of the last pass. Returns `None` if a pass runs meanwhile, or anything else is wrong.
-    async fn snapshot_without_turn(&self) -> Option<(Database, Arc<Inspected>)> {
-        let path = self.path.clone().filter(|_| !self.is_closing.load(Ordering::SeqCst))?;
-        let before = lock(&self.settled).clone()?;
-        let reader = process::off_task(move || Database::snapshot(&path)).await.ok()?.ok()?;
-        let after = lock(&self.settled).clone()?;
-        Arc::ptr_eq(&before, &after).then_some((reader, after))
-    }
-
-    /// Runs blocking work on the current rows. With a file, it gets a connection of its own, so the writer continues.
-    async fn inspect<R: Send + 'static>(
-        self: &Arc<Self>,
-        lane: SqlLane,
-        work: impl FnOnce(&mut Database, &Inspected) -> Result<R, TableFault> + Send + 'static,
-    ) -> Result<R, SqlError> {
-        if !self.are_declared() {
-            return Err(SqlError::Invalid(NO_TABLES.into()));
-        }
-        // Selects delay each pass and each turn, so the accounts do without them if they can.
-        let is_urgent = lane == SqlLane::Accounts;
-        let behind = || SqlError::Unavailable(self.why_behind());
-        if !(is_urgent && self.are_current()) {
-            // Statements wait for the pass without a permit, so that all of them share one pass.
-            timeout(OPERATOR_TIME, self.next_pass()).await.ok().flatten().ok_or_else(behind)?;
-        }
-        let permit = self.readers[lane as usize].clone().acquire_owned().await;
-        let is_closing = self.is_closing.clone();
-        let run = move |database: &mut Database, inspected: &Inspected| {
-            database.stop_at(is_closing);
-            work(database, inspected)
-        };
-
-        // The thread keeps the permit until its connection is closed, even if the caller gives up.
-        let done = if is_urgent && let Some((mut reader, inspected)) = self.snapshot_without_turn().await {
-            process::off_task(move || {
-                let result = run(&mut reader, &inspected);
-                drop((reader, permit));
-                result
-            })
-            .await
-        } else {
-            let reading = timeout(OPERATOR_TIME, self.read_unless_closing()).await;
-            let reading = reading.ok().flatten().ok_or_else(behind)?;
-            process::off_task(move || {
-                let _permit = permit;
-                reading.inspect(run)
-            })
-            .await
-        };
-        done.map_err(|error| SqlError::Unavailable(error.to_string()))?.map_err(|fault| match self.noted(fault) {
-            TableFault { message, kind: TableFaultKind::Behind } => SqlError::Unavailable(message),
-            TableFault { message, .. } => SqlError::Invalid(message),
-        })
-    }
-
     /// Starts a rebuild if a fault is damage. Returns the fault to report to the reader.
     pub(super) fn noted(&self, fault: TableFault) -> TableFault {
         if fault.kind != TableFaultKind::Damage {
@@ -427,42 +368,6 @@ impl Tables {
         *lock(&self.damage) = Some(fault.message.clone());
         self.request();
         TableFault::behind(format!("{BEHIND}: their file is damaged, and is being built again: {fault}"))
-    }
-
-    /// Runs an operator's statement on rows that are at least as new as this node's state.
-    ///
-    /// # Errors
-    /// Fails if the statement is wrong or too slow, or the tables cannot answer.
-    pub async fn sql(self: &Arc<Self>, sql: String, params: Map<String, Value>) -> Result<SqlRows, SqlError> {
-        self.sql_in(SqlLane::Reports, sql, params).await
-    }
-
-    /// Like [`sql`](Self::sql), in the given lane.
-    ///
-    /// # Errors
-    /// Fails as `sql` does.
-    pub async fn sql_in(
-        self: &Arc<Self>,
-        lane: SqlLane,
-        sql: String,
-        params: Map<String, Value>,
-    ) -> Result<SqlRows, SqlError> {
-        self.inspect(lane, move |database, Inspected { index, schema, building, .. }| {
-            let (columns, rows) = database.sql(schema, *building, &sql, &params, OPERATOR_TIME)?;
-            Ok(SqlRows { index: *index, columns, rows })
-        })
-        .await
-    }
-
-    /// Returns an SQLite file with a plain copy of each table, and the index of its rows.
-    ///
-    /// # Errors
-    /// Fails if the tables cannot answer.
-    pub async fn export(self: &Arc<Self>) -> Result<(Index, Vec<u8>), SqlError> {
-        let export = |database: &mut Database, Inspected { index, schema, building, .. }: &Inspected| {
-            Ok((*index, database.export(schema, *building, *index)?))
-        };
-        self.inspect(SqlLane::Reports, export).await
     }
 
     /// Opens the file as a reader would, and starts a rebuild if that shows damage. It takes no turn, and reads only the first pages.
@@ -527,6 +432,11 @@ impl Tables {
         }
         let Reading { tables, mut copy } = self.read_current(OPERATOR_TIME).await?;
         copy.check_built(TableSet::MAX).map_err(|error| SqlError::Unavailable(error.to_string()))?;
+        if Arc::strong_count(&self.duplicate_users) > 1 {
+            return Err(SqlError::Unavailable(
+                "a statement of an operator still reads earlier rows of the tables".into(),
+            ));
+        }
         *lock(&self.settled) = None;
         lock(&self.busy_since).get_or_insert_with(Instant::now);
         let purged = process::off_task(move || {
@@ -607,21 +517,6 @@ impl Reading {
     /// Returns the number of a [followed](Tables::follow_page) page's last call that the state includes.
     pub(crate) fn last_of_page(&self, page: u128) -> Option<u64> {
         lock(&self.tables.pages).last_of(page)
-    }
-
-    /// Runs an operator's work. If there is a file, the turn ends as soon as the work has its own connection.
-    fn inspect<R>(
-        self,
-        work: impl FnOnce(&mut Database, &Inspected) -> Result<R, TableFault>,
-    ) -> Result<R, TableFault> {
-        let Reading { tables, mut copy } = self;
-        let inspected = Inspected::of(&copy).expect("only tables with a state can be read");
-        let Some(path) = &tables.path else {
-            return work(copy.database.as_mut().ok_or_else(|| TableFault::behind(BEHIND))?, &inspected);
-        };
-        let mut reader = Database::snapshot(path)?;
-        drop(copy);
-        work(&mut reader, &inspected)
     }
 
     /// Runs the SQL of a select. `source` is the hash of the user's address, or 0.

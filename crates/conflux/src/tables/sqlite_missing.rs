@@ -77,7 +77,12 @@ impl Database {
         match self {}
     }
 
+    pub(super) fn until_abandoned<R>(&mut self, _: Arc<AtomicBool>, _: impl FnOnce(&mut Database) -> R) -> R {
+        match *self {}
+    }
+
     never! {
+        fn duplicate() -> Result<Database, TableFault>;
         fn rooms_read() -> Result<u64, TableFault>;
         fn empty_journal() -> Result<(), TableFault>;
         fn lineage() -> (u64, u64);

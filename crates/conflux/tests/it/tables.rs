@@ -25,6 +25,7 @@ use crate::common::{close, runs, serving};
 mod deploys;
 mod lookups;
 mod scan;
+mod slow_statements;
 mod unique;
 
 type Items = BTreeMap<u64, String>;

@@ -7,13 +7,14 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use conflux_core::Index;
 use conflux_core::bugs::{self, Bug};
+use rusqlite::backup::{Backup, StepResult};
 use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, ErrorCode, OpenFlags, ffi};
 use serde::{Deserialize, Serialize};
 
 use crate::base::{platform, process};
-use crate::tables::results::{TableFault, TableFaultKind};
+use crate::tables::results::{BEHIND, TableFault, TableFaultKind};
 use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::checkpoints::{self, Checkpoints};
 use crate::tables::sqlite::guard::StatementGuard;
@@ -225,6 +226,14 @@ impl Database {
         Ok(reader)
     }
 
+    /// Copies the rows into a new database in memory. It replaces a [snapshot](Self::snapshot) where there is no file.
+    pub(in crate::tables) fn duplicate(&self) -> Result<Database, TableFault> {
+        const ALL_PAGES: i32 = -1;
+        let mut duplicate = Database::connect(None)?;
+        let step = Backup::new(&self.connection, &mut duplicate.connection)?.step(ALL_PAGES)?;
+        if matches!(step, StepResult::Done) { Ok(duplicate) } else { Err(TableFault::behind(BEHIND)) }
+    }
+
     fn begin_reading(&self) -> Result<(), TableFault> {
         self.connection.execute_batch("begin")?;
         Ok(self.connection.query_row("select count(*) from __meta", [], |_| Ok(()))?)
@@ -249,6 +258,16 @@ impl Database {
     /// Sets the flag that interrupts statements.
     pub(in crate::tables) fn stop_at(&self, is_closing: Arc<AtomicBool>) {
         self.guard.stop_at(is_closing);
+    }
+
+    /// Runs `work`, whose statements are interrupted once `is_abandoned` is set.
+    pub(in crate::tables) fn until_abandoned<R>(
+        &mut self,
+        is_abandoned: Arc<AtomicBool>,
+        work: impl FnOnce(&mut Database) -> R,
+    ) -> R {
+        let _watched = self.guard.watch_caller(is_abandoned);
+        work(self)
     }
 
     /// Returns a function with which another thread can interrupt the running statement.

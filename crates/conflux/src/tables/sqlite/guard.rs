@@ -34,6 +34,8 @@ struct GuardRules {
     functions: Option<BTreeSet<String>>,
     limit: Option<StatementTimeLimit>,
     is_closing: Arc<AtomicBool>,
+    /// Present while the statements run for a caller that may give up.
+    is_abandoned: Option<Arc<AtomicBool>>,
 }
 
 /// The state that SQLite's callbacks share with the connection's owner.
@@ -73,13 +75,14 @@ impl StatementGuard {
     }
 
     fn is_over(&self) -> bool {
-        let GuardRules { limit: Some(limit), is_closing, .. } = &mut *self.rules() else { return false };
+        let GuardRules { limit: Some(limit), is_closing, is_abandoned, .. } = &mut *self.rules() else { return false };
         if limit.time > SELECT_TIME && limit.stopwatch.elapsed() > SELECT_TIME {
             limit.long_run.get_or_insert_with(LongRun::start).give_way();
         }
         limit.checks_left = limit.checks_left.saturating_sub(1);
-        let is_over =
-            limit.checks_left == 0 || is_late(&limit.stopwatch, limit.time) || is_closing.load(Ordering::Relaxed);
+        let is_unwanted = is_closing.load(Ordering::Relaxed)
+            || is_abandoned.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed));
+        let is_over = limit.checks_left == 0 || is_late(&limit.stopwatch, limit.time) || is_unwanted;
         limit.has_interrupted |= is_over;
         is_over
     }
@@ -105,6 +108,21 @@ impl StatementGuard {
     /// Sets the flag that says that the node closes.
     pub(super) fn stop_at(&self, is_closing: Arc<AtomicBool>) {
         self.rules().is_closing = is_closing;
+    }
+
+    /// Lets `is_abandoned` interrupt statements, too, until the result is dropped.
+    pub(super) fn watch_caller(&self, is_abandoned: Arc<AtomicBool>) -> WatchedCaller {
+        self.rules().is_abandoned = Some(is_abandoned);
+        WatchedCaller(self.clone())
+    }
+}
+
+/// Removes a caller's flag, also after a panic. Tables in memory run the selects on the same connection afterwards.
+pub(super) struct WatchedCaller(StatementGuard);
+
+impl Drop for WatchedCaller {
+    fn drop(&mut self) {
+        self.0.rules().is_abandoned = None;
     }
 }
 
