@@ -46,6 +46,9 @@
  * @property {Edit[]} edits The what-if edits, sorted by index.
  * @property {Edit[]} offered The replacements of a link, which run only after an `admin` accepts them.
  * @property {number | null} selected The index of the action whose details are open.
+ * @property {string[]} path The path of the value that State has selected.
+ * @property {string | null} table The table that the grid shows; `null` for the first.
+ * @property {import('./grid-sql.js').Position} position The grid's order, filters and page.
  * @property {boolean} hasTables Whether the container has tables or selects.
  * @property {Tab} tab
  * @property {boolean} drawer Whether the Perform drawer is open.
@@ -70,6 +73,9 @@ export const app = {
   edits: [],
   offered: [],
   selected: null,
+  path: [],
+  table: null,
+  position: {},
   hasTables: false,
   tab: 'actions',
   drawer: false,

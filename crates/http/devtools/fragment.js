@@ -24,6 +24,51 @@ function editsOf(text) {
   return []
 }
 
+/**
+ * Returns the value of a JSON text, or `undefined` if the text is missing or invalid.
+ *
+ * @param {string | null} text
+ */
+function jsonOf(text) {
+  try {
+    return text === null ? undefined : parseJson(text)
+  } catch {
+    return undefined
+  }
+}
+
+/** @param {unknown} value */
+const isText = (value) => typeof value === 'string'
+
+/**
+ * @param {unknown} value
+ * @returns {value is import('./grid-sql.js').Mark}
+ */
+const isMark = (value) => Array.isArray(value) && value.length === 2
+
+/** @param {string | null} text */
+function pathOf(text) {
+  const path = jsonOf(text)
+  return Array.isArray(path) && path.every(isText) ? path : []
+}
+
+/**
+ * Returns the valid parts of the grid's position.
+ *
+ * @param {string | null} text
+ * @returns {import('./grid-sql.js').Position}
+ */
+function positionOf(text) {
+  const { sort, descending, filters, beyond, backward } = jsonOf(text) ?? {}
+  return {
+    ...(isText(sort) && { sort }),
+    ...(descending === true && { descending }),
+    ...(filters instanceof Object && Object.values(filters).every(isText) && { filters }),
+    ...(Array.isArray(beyond) && beyond.every(isMark) && { beyond }),
+    ...(backward === true && { backward }),
+  }
+}
+
 /** @param {import('./app.js').Tab[]} tabs */
 export function syncFragment(tabs) {
   /** The history of the link's indexes, until it is compared with the node's. @type {string | null} */
@@ -56,6 +101,9 @@ export function syncFragment(tabs) {
       caller: given.get('caller') ?? '',
       failure: given.get('failure') ?? '',
       selected: indexOf(given.get('action')),
+      path: pathOf(given.get('path')),
+      table: given.get('table'),
+      position: positionOf(given.get('position')),
       edits: edits.filter((edit) => !offered.includes(edit)),
       offered,
       drawer: given.has('perform'),
@@ -67,6 +115,7 @@ export function syncFragment(tabs) {
     const { tab, node, index, room, selected, drawer } = app
     const edits = [...app.edits, ...app.offered]
     const hasIndexes = index !== null || selected !== null || edits.length > 0
+    const position = JSON.stringify(app.position)
     const values = {
       tab,
       node,
@@ -74,6 +123,9 @@ export function syncFragment(tabs) {
       caller: app.caller || null,
       index,
       action: selected,
+      path: app.path.length > 0 ? JSON.stringify(app.path) : null,
+      table: app.table,
+      position: position === '{}' ? null : position,
       edits: edits.length > 0 ? JSON.stringify(edits) : null,
       history: hasIndexes ? (linked ?? app.history) : null,
       perform: drawer ? 'open' : null,
@@ -104,6 +156,9 @@ export function syncFragment(tabs) {
       'caller',
       'failure',
       'selected',
+      'path',
+      'table',
+      'position',
       'edits',
       'offered',
       'drawer',

@@ -4,7 +4,7 @@ import { code, h } from './dom.js'
 import { callCode, clip, dateTime, json, oneLine, shortIds, spaced } from './values.js'
 
 /**
- * @typedef {{op: string, path: string, value?: any}} Operation
+ * @typedef {{op: string, path: string, value?: any, absent?: boolean}} Operation
  * @typedef {{type: string, result?: unknown, patch: Operation[]}} MutationAction
  * @typedef {import('./values.js').PathChange} PathChange
  */
@@ -43,7 +43,7 @@ export const editOf = (action) =>
   action?.type === '(edit)' && typeof action.result?.reason === 'string' ? action.result : null
 
 /** Returns the keys of a JSON pointer. @param {string} pointer */
-const keysOf = (pointer) =>
+export const keysOf = (pointer) =>
   pointer
     .split('/')
     .slice(1)

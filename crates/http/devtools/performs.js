@@ -34,7 +34,7 @@ export const TONES = {
 }
 
 /** The errors which guarantee that a try took no effect, besides those with a status of 4xx. */
-const REFUSALS = new Set(['never_proposed', 'closed', 'busy', 'not_ready'])
+export const REFUSALS = new Set(['never_proposed', 'closed', 'busy', 'not_ready'])
 
 /** The last performs of this page, newest first. @type {Perform[]} */
 export const performs = []
@@ -71,7 +71,7 @@ const bodyOf = ({ draft: { method, args, room, caller, claims }, id }) => ({
 })
 
 /** Turns a missing response into an error body, because it proves nothing about the call. @type {typeof request} */
-const send = (path, options) =>
+export const send = (path, options) =>
   request(path, options).catch(({ message }) => ({
     status: 0,
     headers: new Headers(),
@@ -93,9 +93,12 @@ function decided({ error, index, action, code: status }) {
   return null
 }
 
+export const newRequestId = () =>
+  `devtools-${Array.from(crypto.getRandomValues(new Uint8Array(8)), (byte) => byte.toString(16).padStart(2, '0')).join('')}`
+
 /** Performs a call, and resolves after its last stage. @param {Draft} draft @param {string | null} node @param {number} [timeout] in milliseconds */
 export async function perform(draft, node, timeout = 5000) {
-  const id = `devtools-${Array.from(crypto.getRandomValues(new Uint8Array(8)), (byte) => byte.toString(16).padStart(2, '0')).join('')}`
+  const id = newRequestId()
   /** @type {Perform} */
   const call = { draft, id, node, epoch: app.epoch, stages: [], busy: true }
   performs.unshift(call)

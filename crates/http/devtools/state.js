@@ -1,7 +1,7 @@
 // The State tab: the tree or the results of a search, beside the selected value and the watched paths.
 
 import { poll } from './api.js'
-import { MOMENT, app, moment, subscribe } from './app.js'
+import { MOMENT, app, moment, subscribe, update } from './app.js'
 import {
   announce,
   badge,
@@ -17,6 +17,7 @@ import {
   muted,
   render,
 } from './dom.js'
+import { createEditor } from './editor.js'
 import { PAGE, createTree, pathText, preview } from './tree.js'
 import { bytes, clip, count, jsonText, plural, shortIds, spaced } from './values.js'
 import { mountWatches } from './watch.js'
@@ -76,8 +77,10 @@ export function mount(root) {
 
   const tree = createTree('State', loadMore, (path) => {
     selected = path
+    update({ path })
     loadMore()
   })
+  const editor = createEditor(() => refresh())
   const search = input({
     type: 'search',
     class: 'grow',
@@ -99,7 +102,7 @@ export function mount(root) {
     h('label', { class: 'row muted' }, 'List from entry', start),
     h('button', null, 'Go'),
   )
-  const inspector = h('div', { class: 'stack' }, title, tools, paging, value)
+  const inspector = h('div', { class: 'stack' }, title, tools, paging, value, editor.tools)
   const watching = mountWatches(watches, () => refresh())
 
   root.classList.add('split', 'stacks')
@@ -114,7 +117,7 @@ export function mount(root) {
     h(
       'section',
       { class: 'pane', 'aria-label': 'Selected value and watches' },
-      h('div', { class: 'pane-body stack' }, inspector, watches),
+      h('div', { class: 'pane-body stack' }, editor.element, inspector, watches),
     ),
   )
 
@@ -131,6 +134,7 @@ export function mount(root) {
           'data-key': 'value',
         }),
     ])
+    editor.select(path, outline)
     paging.hidden = children <= PAGE
     start.max = String(children - 1)
     render(value, [outline, children], () =>
@@ -261,4 +265,13 @@ export function mount(root) {
   subscribe(['node', 'epoch'], () => (shown = null))
 
   const refresh = poll(root, load, { every: 500, on: MOMENT, errors })
+
+  // A row of the grid or a link selects a path from outside.
+  subscribe(['path'], () => {
+    if (JSON.stringify(app.path) === JSON.stringify(selected)) return
+    search.value = ''
+    tree.reveal(app.path)
+    // The state on the screen may be older than that row.
+    keepsIndex = false
+  })
 }

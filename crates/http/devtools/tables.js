@@ -1,9 +1,10 @@
-// The Tables tab: a prompt for SQL, the declared tables, and the cost and the plans of each select.
+// The Tables tab: a grid of rows, a prompt for SQL, the declared tables, and the cost and the plans of each select.
 
 import { poll, post } from './api.js'
 import { app, isLive, subscribe, update } from './app.js'
 import {
   badge,
+  button,
   card,
   code,
   empty,
@@ -12,12 +13,13 @@ import {
   fill,
   form,
   h,
-  link,
   muted,
   notice,
   patch,
   table,
 } from './dom.js'
+import { USERS, sourceOf } from './grid-sources.js'
+import { createGrid } from './grid.js'
 import { clip, count, duration, json, plural } from './values.js'
 
 /**
@@ -64,11 +66,25 @@ const resultOf = ({ index, columns, rows }, ms) => [
     ),
 ]
 
-/** @param {Table[]} tables @param {(name: string) => void} choose */
-function tableCard(tables, choose) {
+/** @param {import('./grid-sql.js').Source} source */
+const choose = ({ name }) => update({ table: name, position: {} })
+
+/**
+ * @param {import('./grid-sql.js').Source} source
+ * @param {boolean} isChosen
+ */
+const choiceOf = (source, isChosen) =>
+  button(source === USERS ? 'Users' : source.name, () => choose(source), {
+    class: 'small',
+    'aria-pressed': isChosen,
+    'data-key': `choose ${source.name}`,
+  })
+
+/** @param {Table[]} tables */
+function tableCard(tables) {
   const hasKinds = tables.some(({ kind }) => kind)
   const rows = tables.map(({ name, kind, from, columns, search, building }) => [
-    link(name, () => choose(name), `choose ${name}`),
+    code(name),
     ...(hasKinds ? [kind] : []),
     from === '' ? 'the whole state' : code(from),
     [
@@ -135,6 +151,10 @@ export function mount(root) {
   const result = h('div', { id: 'sql-result', class: 'stack' })
   const content = h('div', { class: 'stack' })
   const statement = h('textarea', { rows: 3, required: true, spellcheck: 'false', onkeydown })
+  const cancel = button('Cancel', cancelRun, { hidden: true })
+  const choices = h('div', { class: 'row table-choice', role: 'group', 'aria-label': 'Table' })
+  const grid = createGrid()
+  const rows = card('Rows', choices, grid.element)
   const prompt = card(
     'SQL',
     form(
@@ -145,12 +165,14 @@ export function mount(root) {
         statement,
         'One statement that only reads. It sees the rows of all rooms. Ctrl+Enter runs it.',
       ),
-      h('div', { class: 'row' }, h('button', { class: 'primary' }, 'Run')),
+      h('div', { class: 'row' }, h('button', { class: 'primary' }, 'Run'), cancel),
     ),
     result,
   )
   /** @type {AbortController | undefined} */
   let running
+  /** @type {import('./grid-sql.js').Source[]} */
+  let sources = []
 
   /** @param {KeyboardEvent} event */
   function onkeydown(event) {
@@ -164,23 +186,40 @@ export function mount(root) {
     const { signal } = (running = new AbortController())
     const start = performance.now()
     fill(result, muted('Running…'))
+    cancel.hidden = false
     try {
       const answer = await post('/sql', { sql: statement.value }, { signal })
       fill(result, resultOf(answer, performance.now() - start))
     } catch (error) {
       if (!signal.aborted) fill(result, failure(error))
     }
+    if (running.signal === signal) cancel.hidden = true
   }
 
-  /** The quotes admit a table whose name is a keyword. @param {string} name */
-  function choose(name) {
-    statement.value = `select * from "${name}" limit 100`
+  /** The node interrupts the statement when its request ends. */
+  function cancelRun() {
+    running?.abort()
+    fill(result, muted('The statement was cancelled.'))
     statement.focus()
-    void run()
+  }
+
+  function showChosen() {
+    const chosen = sources.find(({ name }) => name === app.table) ?? sources.at(0)
+    rows.hidden = chosen === undefined
+    // The vitals say whether the container has rooms, on which the columns depend.
+    if (chosen === undefined || app.vitals === null) return
+    // A position belongs to its table, so the address must name that table.
+    if (app.table !== chosen.name) return choose(chosen)
+    patch(
+      choices,
+      sources.map((source) => choiceOf(source, source === chosen)),
+    )
+    grid.show(chosen)
   }
 
   prompt.hidden = true
-  root.append(h('div', { class: 'stack cluster-panel' }, errors, past, prompt, content))
+  subscribe(['table', 'vitals'], showChosen)
+  root.append(h('div', { class: 'stack cluster-panel' }, errors, past, rows, prompt, content))
   subscribe(['index', 'edits'], () =>
     fill(past, !isLive() && notice('info', 'Tables have no past, so this tab always shows the present.')),
   )
@@ -194,6 +233,8 @@ export function mount(root) {
       /** @type {Description} */
       const description = await get('/tables')
       prompt.hidden = isEmpty(description)
+      sources = description.tables.map(sourceOf).toSorted((a, b) => Number(a === USERS) - Number(b === USERS))
+      showChosen()
       patch(
         content,
         prompt.hidden
@@ -204,7 +245,7 @@ export function mount(root) {
               ' to add one.',
             )
           : [
-              tableCard(description.tables, choose),
+              tableCard(description.tables),
               selectCard(description.selects),
               description.selects.length > 0 && planCard(description.selects),
             ],

@@ -290,7 +290,9 @@ test('a person reads the tables with SQL', async (t) => {
   await click(page, 'Tables', TAB)
   await shows(page, '#panel-tables', /text text\s+ready[^]*every[^]*all of notes/)
   await shows(page, '#panel-tables .plan', 'SCAN notes')
-  await click(page, 'notes', '#panel-tables button')
+  await shows(page, '.data-grid td', text)
+  await type(page, 'Statement', 'select text from notes')
+  await click(page, 'Run')
   await shows(page, '#sql-result td', text)
   await assertAccessible(page)
   await type(
