@@ -30,7 +30,8 @@ export function signatureOf(signatures, method, room) {
   const calls = signatures?.contract?.calls ?? {}
   const named = Object.keys(calls).filter((key) => key === method || key.endsWith(`/${method}`))
   // A name that only one kind has needs no room.
-  const key = named.length === 1 ? named[0] : named.find((one) => one === `${room.split('/', 1)[0]}/${method}`)
+  const key =
+    named.length === 1 ? named[0] : named.find((one) => one === `${room.split('/', 1)[0]}/${method}`)
   if (key === undefined) return null
   const [list, alternative] = calls[key].args
   if (alternative !== undefined || !Array.isArray(list?.items) || list.rest !== undefined) return null

@@ -108,16 +108,16 @@ function holdRow({ scope: { prefixes = [], rooms = [] }, import: digest, since_m
 const includes = ({ scope: { prefixes = [], rooms = [] } }, room) =>
   rooms.includes(room) || prefixes.some((prefix) => room.startsWith(prefix))
 
-  /** Only the leader knows which effects are stuck. @param {import('./api.js').Api} api */
-  async function loadEffectKinds(api) {
-    try {
-      const status = await api.get('/status', { node: (app.cluster && leader()) || app.node })
-      return status.role === 'leader' ? status.effects : []
-    } catch (error) {
-      if (error instanceof ApiError) return []
-      throw error
-    }
+/** Only the leader knows which effects are stuck. @param {import('./api.js').Api} api */
+async function loadEffectKinds(api) {
+  try {
+    const status = await api.get('/status', { node: (app.cluster && leader()) || app.node })
+    return status.role === 'leader' ? status.effects : []
+  } catch (error) {
+    if (error instanceof ApiError) return []
+    throw error
   }
+}
 
 /** @param {HTMLElement} root */
 export function mount(root) {

@@ -29,7 +29,9 @@ export function effectTotals(all) {
           count(kind.running),
           count(kind.succeeded),
           count(kind.given_up),
-          kind.stuck > 0 ? [badge(`${count(kind.stuck)} stuck`, 'bad'), ' ', ...prose(kind.problem ?? '')] : '0',
+          kind.stuck > 0
+            ? [badge(`${count(kind.stuck)} stuck`, 'bad'), ' ', ...prose(kind.problem ?? '')]
+            : '0',
         ]),
       ),
     )

@@ -28,7 +28,15 @@ const CONTRACT = {
         {
           items: [
             ['string'],
-            [{ fields: { count: ['number'], size: [{ is: 'L' }, { is: 'S' }], tags: ['absent', { items: [], rest: ['string'] }] } }],
+            [
+              {
+                fields: {
+                  count: ['number'],
+                  size: [{ is: 'L' }, { is: 'S' }],
+                  tags: ['absent', { items: [], rest: ['string'] }],
+                },
+              },
+            ],
             ['absent', 'boolean'],
           ],
         },
@@ -82,7 +90,11 @@ test('a failed call leads to its report, whose room and caller filter', async (t
   await call('shop/bo', 'crash', ['the other one'], 'bo')
   await click(page, MARKUP, '.call .c-result')
   await click(page, '', '#details .facts button:has(code)')
-  await shows(page, '.failure[open]', /shop\.crash[^]*shop\/anna\s+Caller\s+anna[^]*<img src=x>[^]*app\.js:\d+/)
+  await shows(
+    page,
+    '.failure[open]',
+    /shop\.crash[^]*shop\/anna\s+Caller\s+anna[^]*<img src=x>[^]*app\.js:\d+/,
+  )
   assert.doesNotMatch(await textOf(page, '.failures'), /the other one/)
   await shows(page, '.function-runs', /shop\.crash\s+mutation\s+2\s+0\s+0\s+2\s/)
   assert.equal(await page.$('main img'), null)
@@ -195,10 +207,23 @@ test('an edit shows its reason, and offers its undo', async (t) => {
 test('a follower’s read-only page names its site, opens every tab, and warns of a dead node', async (t) => {
   const names = ['a', 'b', 'c']
   const nodes = []
-  for (const name of names) nodes.push({ name, port: await freePort(), http: `127.0.0.1:${await freePort()}` })
+  for (const name of names)
+    nodes.push({ name, port: await freePort(), http: `127.0.0.1:${await freePort()}` })
   const peers = nodes.map(({ name, port }) => `${name}=127.0.0.1:${port}`).join(',')
   const programs = nodes.map(({ name, port, http }) =>
-    startProgram(t, { 'app.js': SHOPS }, ['node', 'app.js', '--id', name, '--in-memory', '--listen', `127.0.0.1:${port}`, '--peers', peers, '--http', http]),
+    startProgram(t, { 'app.js': SHOPS }, [
+      'node',
+      'app.js',
+      '--id',
+      name,
+      '--in-memory',
+      '--listen',
+      `127.0.0.1:${port}`,
+      '--peers',
+      peers,
+      '--http',
+      http,
+    ]),
   )
   const urlOf = (nth, path) => `http://${nodes[nth].http}${path}`
   await until('the nodes', async () => {

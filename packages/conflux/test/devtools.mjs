@@ -31,7 +31,11 @@ export function startProgram(t, files, args) {
     await program.stop('SIGTERM')
     rmSync(cwd, { recursive: true, force: true })
   })
-  return { cwd, prints: (/** @type {RegExp} */ pattern) => program.prints(pattern), kill: () => program.stop('SIGKILL') }
+  return {
+    cwd,
+    prints: (/** @type {RegExp} */ pattern) => program.prints(pattern),
+    kill: () => program.stop('SIGKILL'),
+  }
 }
 
 /** Runs `conflux dev` on a container's source. @param {TestContext} t @param {string} source @param {string[]} [args] */
