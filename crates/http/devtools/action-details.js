@@ -19,6 +19,7 @@ import {
   render,
   table,
 } from './dom.js'
+import { undoButton } from './edit-undo.js'
 import { callerLink, roomLink } from './filters.js'
 import { advances, callerOf, outcomeBadge } from './log-entry.js'
 import { editOf, emptiesSchedule, isMutation, isOfState, scheduleChanges, scheduled } from './mutation.js'
@@ -271,6 +272,7 @@ export function mountDetails(root, close) {
         : null,
       edit &&
         notice('info', h('strong', null, 'An operator’s edit. '), 'Reason: ', h('bdi', null, edit.reason)),
+      edit && undoButton(call),
       call.outcome === 'nothing' && muted('The call was accepted, and did not change the state.'),
     )
     fill(

@@ -11,7 +11,6 @@ const indexOf = (text) => (text !== null && /^\d{1,15}$/.test(text) ? Number(tex
 function editsOf(text) {
   try {
     const edits = /** @type {any[]} */ (parseJson(text ?? '[]')).map(({ index, action = null }) => ({
-      failure: app.failure || null,
       index,
       action,
     }))
@@ -121,6 +120,7 @@ export function syncFragment(tabs) {
       node,
       room,
       caller: app.caller || null,
+      failure: app.failure || null,
       index,
       action: selected,
       path: app.path.length > 0 ? JSON.stringify(app.path) : null,

@@ -122,7 +122,7 @@ export function mount(root) {
   let signatures = null
   /** The fields of the chosen call, if the contract describes it. @type {ReturnType<typeof argumentFields> | null} */
   let described = null
-  /** The fields keep their values while another call is chosen. @type {Map<string, typeof described>} */
+  /** The fields keep their values while another call is chosen. @type {Map<string, ReturnType<typeof argumentFields> | null>} */
   const forms = new Map()
   let prefersJson = false
 

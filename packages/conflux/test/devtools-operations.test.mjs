@@ -101,6 +101,7 @@ test('a failed call leads to its report, whose room and caller filter', async (t
   await assertAccessible(page)
 
   const id = await textOf(page, '.failure[open] .facts code')
+  await until('the link', () => page.url().includes(`failure=${id}`))
   await click(page, 'anna', '.failure button')
   await shows(page, '#panel-functions .filter-chip', /Caller\s+anna/)
   await click(page, 'Remove the filter Caller')
