@@ -89,5 +89,6 @@ export function editForm({ room, patch, label, reason = '', advise, onSaved, onC
     submit.focus()
   }
 
-  return form({ class: 'edit-form' }, save, controls)
+  // A refusal concerns the text that was sent.
+  return form({ class: 'edit-form', oninput: () => fill(outcome) }, save, controls)
 }

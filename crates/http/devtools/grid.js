@@ -17,6 +17,9 @@ import { clip, count, jsonText, plural, shortIds, spaced } from './values.js'
 
 const CELL_LENGTH = 200
 
+/** The width to which a column grows for its values, in characters. */
+const COLUMN_LENGTH = 40
+
 /** The grid follows changes, but rests this many times as long as its last statements took. */
 const REST_FACTOR = 40
 
@@ -57,13 +60,24 @@ function rowOf(source, row) {
     { 'data-key': name, onclick: () => getSelection()?.isCollapsed !== false && open() },
     h('td', { class: 'opener' }, iconButton('forward', `Open ${name}`, open, { 'data-key': `open ${name}` })),
     shownColumns(source).map(([nth, column]) =>
-      h(
-        'td',
-        { class: isNumeric(column) ? 'number' : null },
-        h('div', null, cellOf(source, column, row[nth])),
-      ),
+      h('td', { class: isNumeric(column) ? 'number' : null }, cellOf(source, column, row[nth])),
     ),
   )
+}
+
+/**
+ * Returns the tracks of the columns. Each fits its title and its longest value, and a longer text is cut.
+ *
+ * @param {Source} source
+ * @param {unknown[][]} rows
+ */
+function tracksOf(source, rows) {
+  const tracks = shownColumns(source).map(([nth, { name, type }]) => {
+    const longest = Math.max(0, ...rows.map((row) => shortIds(JSON.stringify(row[nth])).length))
+    const width = Math.max(name.length + type.length + 5, Math.min(longest + 3, COLUMN_LENGTH))
+    return `minmax(${width}ch, ${width}fr)`
+  })
+  return tracks.join(' ')
 }
 
 /**
@@ -161,6 +175,7 @@ export function createGrid() {
       columns.map(sortHeader),
     )
     if (fields.size === 0) {
+      scroller.style.setProperty('--columns', tracksOf(shown, []))
       for (const column of columns) {
         const attributes = { placeholder: placeholderOf(column), 'aria-label': `Filter ${column.name}` }
         fields.set(column.name, input({ type: 'search', size: 1, oninput: applyFilters, ...attributes }))
@@ -185,6 +200,7 @@ export function createGrid() {
     const { beyond, backward } = position
     const hasEarlier = backward ? hasMore : beyond !== undefined
     const hasLater = backward ? beyond !== undefined : hasMore
+    if (rows.length > 0) scroller.style.setProperty('--columns', tracksOf(shown, rows))
     patch(
       body,
       rows.map((row) => rowOf(shown, row)),

@@ -102,7 +102,7 @@ export function mount(root) {
     h('label', { class: 'row muted' }, 'List from entry', start),
     h('button', null, 'Go'),
   )
-  const inspector = h('div', { class: 'stack' }, title, tools, paging, value, editor.tools)
+  const inspector = h('div', { class: 'stack' }, title, editor.tools, tools, paging, value)
   const watching = mountWatches(watches, () => refresh())
 
   root.classList.add('split', 'stacks')

@@ -21,7 +21,7 @@ const SHOP = `
 import { authKind } from ${JSON.stringify(fileURLToPath(new URL('../browser/auth-kind.js', import.meta.url)))}
 const accounts = authKind()
 export const rooms = {
-  auth: { ...accounts, methods: { write: accounts.internal.write } },
+  auth: { ...accounts, methods: accounts.internal, internal: {} },
   shop: {
     initialState: { items: {}, queue: [] },
     tables: {
@@ -107,7 +107,7 @@ test('a person sorts, filters and pages, finds a user, and cancels a statement',
     { model: 'user', id: 'u1', patch: { name: MARKUP, email: 'anna@example.com', emailVerified: true } },
     { model: 'account', id: 'a1', patch: { userId: 'u1', password: 'a secret' } },
   ]
-  await dev.perform({ room: 'auth/0', method: 'write', args: [records] })
+  assert.ifError((await dev.perform({ room: 'auth/0', method: 'write', args: [records] })).error)
   const { page, errors } = await openPage(t, browser, `${dev.url}#tab=tables`)
   await shows(page, '.data-grid', '100 of 252 rows')
   await shows(page, ROWS, MARKUP)
@@ -120,9 +120,9 @@ test('a person sorts, filters and pages, finds a user, and cancels a statement',
   await page.reload()
   await shows(page, `${ROWS}:first-child`, /shop\/a\s+50\s/)
   await click(page, 'Last')
-  await shows(page, `${ROWS}:last-child`, /shop\/b\s+01\s/)
+  await shows(page, `${ROWS}:first-child`, /shop\/a\s+76\s/)
   await click(page, 'Previous')
-  await shows(page, `${ROWS}:last-child`, /shop\/b\s+75\s/)
+  await shows(page, `${ROWS}:first-child`, /shop\/a\s+26\s/)
 
   await type(page, 'Filter order', '0.1')
   await shows(page, '.data-grid [role=status]', /^2 rows$/)
