@@ -4,11 +4,11 @@ import { parseRun } from '../launcher/options.js'
 
 const { conflux, rounds, scale, chosen } = parseRun(
   'devtools',
-  /** @type {const} */ (['load', 'audit', 'history', 'past', 'large']),
+  /** @type {const} */ (['load', 'audit', 'history', 'past', 'large', 'grid']),
 )
 
 // `--check` runs before the dependencies of this module are installed.
-const sections = await import('./sections.js')
+const sections = { ...(await import('./sections.js')), ...(await import('./grid.js')) }
 /** @type {Map<string, number[]>} */
 const figures = new Map()
 for (const name of chosen) {

@@ -52,7 +52,7 @@ Options:
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
   --only SECTION         transfer: stores or rooms; users: sockets or transfers; cards: any of load, quiet, cost, size, failover, timers and webhooks;
-                         neighbours: any of methods, views, effects, payers, timers, scheduled, tables, backlog, repair and overload; devtools: any of load, audit, history, past and large;
+                         neighbours: any of methods, views, effects, payers, timers, scheduled, tables, backlog, repair and overload; devtools: any of load, audit, history, past, large and grid;
                          server: any of signals, routes and effects; scale: any of cards and calls; writes: any of transfers, list, cards and sizes;
                          tables: any of boards, page, search, live, rate, selects, rooms, calls, import and rebuild;
                          for its catalogue, matches, filter, feed, likes and deploy;
