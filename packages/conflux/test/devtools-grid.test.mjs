@@ -32,7 +32,7 @@ export const rooms = {
       line({ state }, queue) { state.queue = queue },
     },
     invariant(state) {
-      if (Object.values(state.items).some(({ order }) => order < 0)) throw new Error('an order is negative')
+      if (Object.values(state.items).some(({ order }) => order < 0)) return 'an order is negative'
     },
   },
 }`
