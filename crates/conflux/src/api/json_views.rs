@@ -130,7 +130,7 @@ impl<C: Container> StateViews<C> {
         let outcome = match run.value {
             Ok(_) => Outcome::Done,
             Err(ViewError::Rejected(_)) => Outcome::Rejected,
-            Err(ViewError::Failed(_)) => Outcome::Failed,
+            Err(_) => Outcome::Failed,
         };
         let function = FunctionName::in_room(&*self.rooms.all.container, room, name);
         self.runs.lock().add(function_type, function, outcome, took);

@@ -243,7 +243,7 @@ fn random_operation(random: &mut Random, model: &mut Value, path: &str) -> Value
     if choice >= 4 && (inner.is_array() || inner.is_object()) {
         return random_operation(random, inner, &inner_path);
     }
-    if choice % 4 == 0 {
+    if choice.is_multiple_of(4) {
         *inner = value.clone();
         return json!({"op": "replace", "path": inner_path, "value": value});
     }
