@@ -19,7 +19,7 @@
  * @typedef {{name: string, votes: boolean, leads: boolean, caught_up: boolean | null, silent_ms: number | null,
  *   behind: number | null, round_trip_ms: number | null}} Member
  * @typedef {{node: string, time_ms: number, status: Status, calls_in_flight: number, members: Member[],
- *   log: {last: number, committed: number, applied: number},
+ *   unheard_voters?: string[], log: {last: number, committed: number, applied: number},
  *   counters: {actions: number, commits: number, commit_us: number, syncs: number | null, sync_us: number | null}}} Vitals
  * @typedef {{id: string, index: number, time_ms: number, node: string, room: string | null, source: string | null,
  *   method: string | null, args: unknown[] | null, caller: string | null, claims: unknown,

@@ -29,8 +29,6 @@ export const samples = []
 let reports = new Map()
 /** The reports of the last sample. */
 let sampled = reports
-/** The members that did not answer the page's node. @type {string[]} */
-let unanswering = []
 /** @type {Map<string, number>} */
 const syncTimes = new Map()
 /** @type {Set<() => void>} */
@@ -47,19 +45,9 @@ function notify() {
   for (const listener of listeners) listener()
 }
 
-/** A follower hears only from the leader. It learns of the other members by a request that it passes on to all. @param {import('./api.js').Api} api */
-async function findUnanswering({ get }) {
-  const isAware = app.vitals?.status.role === 'leader' || app.vitals?.members.length === 1
-  unanswering = isAware ? [] : (await get('/inspect/failures', { query: { limit: 1 } })).missing
-  notify()
-}
-
 function start() {
-  if (!app.cluster) {
-    subscribe(['vitals', 'offline'], () => accept(app.vitals && !app.offline ? [app.vitals] : []))
-    poll(document.body, findUnanswering, { every: 5000 })
-    return
-  }
+  if (!app.cluster)
+    return subscribe(['vitals', 'offline'], () => accept(app.vitals && !app.offline ? [app.vitals] : []))
   const refresh = poll(
     document.body,
     async ({ get }) => {
@@ -172,7 +160,9 @@ export function peers() {
 
 /** @param {import('./app.js').Member | null} member */
 function reportedRole(member) {
-  if (app.cluster || !member || isSilent(member) || unanswering.includes(member.name)) return 'silent'
+  if (app.cluster || !member || isSilent(member)) return 'silent'
+  // A follower has no figures of the other members, but notices that one has stopped answering.
+  if (app.vitals?.unheard_voters?.includes(member.name)) return 'silent'
   return member.leads
     ? 'leader'
     : !member.votes

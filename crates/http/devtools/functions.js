@@ -53,7 +53,7 @@ const missingNotice = (nodes) =>
   notice(
     'warn',
     h('strong', null, `No answer from ${nodes.length === 1 ? 'node' : 'nodes'} ${nodes.join(', ')}. `),
-    'The runs and failures there are missing from this tab.',
+    'This tab lacks the runs and failures of a node that is down, or that runs an earlier release.',
   )
 
 /** @param {HTMLElement} root */

@@ -180,6 +180,7 @@ impl Core {
             leader,
             has_quorum,
             voters: voters.len(),
+            unheard_voters: self.health.unheard_voters(),
             learners: learners.len(),
             index,
             agreed,

@@ -26,6 +26,7 @@ pub(crate) async fn vitals(State(app): State<Arc<AppState>>) -> Response<Body> {
         "calls_in_flight": metrics.calls_in_flight,
         "log": {"last": metrics.log.last, "committed": metrics.log.committed, "applied": metrics.log.applied},
         "members": members,
+        "unheard_voters": metrics.unheard_voters,
         "counters": {
             "actions": metrics.index,
             "commits": metrics.batch_commit_us.count(),

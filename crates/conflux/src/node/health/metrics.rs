@@ -38,6 +38,8 @@ pub struct Metrics {
     pub has_quorum: bool,
     /// The number of voters.
     pub voters: usize,
+    /// The other voters that this node has not heard for several seconds.
+    pub unheard_voters: Vec<NodeName>,
     /// The number of learners, which replicate without voting.
     pub learners: usize,
     /// The index of the committed state.
@@ -178,6 +180,7 @@ impl Metrics {
             leader: None,
             has_quorum: false,
             voters: 0,
+            unheard_voters: Vec::new(),
             learners: 0,
             index: Index::default(),
             agreed: None,

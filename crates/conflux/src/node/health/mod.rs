@@ -26,6 +26,9 @@ use crate::raft::{Role, View};
 /// Nodes that are started together have found each other within this time.
 const JOINING_TIME: Duration = Duration::from_secs(5);
 
+/// A voter counts as unheard once it has missed several rounds of clock requests.
+const UNHEARD_TIME_MIN: Duration = Duration::from_secs(4);
+
 /// Tracks the conditions that keep a node from serving calls.
 pub(crate) struct Health {
     node: Arc<Handle>,
@@ -85,6 +88,12 @@ impl Health {
         let voters = self.node.engine.leading().map(|_| self.node.engine.view().voters)?;
         let silent = voters.iter().filter(|voter| *voter != self.node.me()).find(is_silent)?;
         Some(format!("the voter {} does not answer the leader", silent.name))
+    }
+
+    /// Returns the other voters that do not answer this node. A follower knows them too, because each node asks the voters
+    /// for their clocks once a second.
+    pub(crate) fn unheard_voters(&self) -> Vec<NodeName> {
+        self.quorum.silent(UNHEARD_TIME_MIN.max(self.node.options.timing.election_timeout_max * 4))
     }
 
     /// Returns a watcher for each status warning that [`obstacle`](Self::obstacle) reads.

@@ -50,6 +50,13 @@ impl Quorum {
         }
     }
 
+    /// Returns the other voters that have been silent for longer than `patience`.
+    pub(crate) fn silent(&self, patience: Duration) -> Vec<NodeName> {
+        let contacts = self.contacts.lock().unwrap_or_else(PoisonError::into_inner);
+        let silent = contacts.iter().filter(|(_, contact)| contact.last.elapsed() > patience);
+        silent.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns the voters that have been silent for longer than `patience` or came back without their data. Stops
     /// tracking nodes that are not voters.
     fn missing(&self, voters: &BTreeSet<Member>, me: &Member, patience: Duration) -> Missing {
