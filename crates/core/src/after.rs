@@ -560,6 +560,10 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         std::collections::BTreeMap::new()
     }
 
+    fn argument_schemas(&self) -> std::collections::BTreeMap<String, serde_json::Value> {
+        std::collections::BTreeMap::new()
+    }
+
     fn migrates(&self) -> bool {
         true
     }

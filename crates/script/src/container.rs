@@ -612,6 +612,10 @@ impl Container for ScriptContainer {
         self.engine.parameters()
     }
 
+    fn argument_schemas(&self) -> BTreeMap<String, Value> {
+        self.engine.argument_schemas()
+    }
+
     fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Method, CallError> {
         if !self.engine.script.kinds.iter().flat_map(|kind| &kind.methods).any(|method| method == name) {
             return Err(CallError::unknown_method(name, self.methods()));

@@ -34,6 +34,22 @@ function described({ path, message }) {
   return field ? `${field}: ${message}` : message
 }
 
+/**
+ * Describes an argument by Standard JSON Schema. The empty JSON Schema admits any value.
+ *
+ * @param {any} schema
+ */
+function argumentOf({ '~standard': standard }) {
+  try {
+    // JSON Schema cannot say that a whole value may be omitted.
+    const optional = !standard.validate(undefined).issues
+    return { schema: standard.jsonSchema.input({ target: 'draft-2020-12' }), optional }
+  } catch {
+    // The library has no converter, or the converter has refused a type such as a date.
+    return { schema: {}, optional: true }
+  }
+}
+
 /** @param {readonly Schema[]} schemas @param {(context: any, ...args: any[]) => unknown} run */
 export function checked(schemas, run) {
   if (!Array.isArray(schemas))
@@ -78,10 +94,16 @@ export function checked(schemas, run) {
     return run.call(this, context, ...values)
   }
 
+  /** A node calls this for the form of the devtools. */
+  const argumentSchemas = () =>
+    schemas.some((schema) => 'jsonSchema' in schema['~standard'])
+      ? JSON.stringify(schemas.map(argumentOf))
+      : undefined
+
   // A script reports the place of a function, and a node inside Node identifies its code by the text.
   const { name, fileName, lineNumber } = /** @type {any} */ (run)
   const own = { name, fileName, lineNumber, length: 1 + schemas.length, toString: () => `checked(${run})` }
-  for (const [key, value] of Object.entries(own))
+  for (const [key, value] of Object.entries({ ...own, argumentSchemas }))
     Object.defineProperty(wrapper, key, { value, configurable: true })
   return wrapper
 }

@@ -384,6 +384,9 @@ pub struct Signatures {
     pub contract: Option<Value>,
     /// The names of the parameters, with `None` for a destructured one, by keys such as `mutation shop/buy`.
     pub parameters: BTreeMap<String, Vec<Option<String>>>,
+    /// For each checked call whose schemas offer JSON Schema, a list with `{ schema, optional }` for each argument. The keys
+    /// are those of the contract, such as `shop/buy`.
+    pub schemas: BTreeMap<String, Value>,
 }
 
 /// The result of a dry run of a method.

@@ -62,7 +62,9 @@ impl<C: Container> AnyPast for Past<C> {
     fn signatures(&self) -> Signatures {
         let container = self.local.container();
         let contract = container.users().contract().and_then(|json| plain_json::from_str(json).ok());
-        Signatures { contract, parameters: on_copy::run(|| container.parameters()) }
+        let parameters = on_copy::run(|| container.parameters());
+        let schemas = on_copy::run(|| container.argument_schemas());
+        Signatures { contract, parameters, schemas }
     }
 
     fn version(&self) -> (Index, u64) {

@@ -369,6 +369,13 @@ pub trait Container: Send + Sync + 'static {
         BTreeMap::new()
     }
 
+    /// Returns the JSON Schemas of the arguments of each method or mutation that has any, by keys such as `transfer` or
+    /// `account/transfer`. This may be slow.
+    #[doc(hidden)]
+    fn argument_schemas(&self) -> BTreeMap<String, serde_json::Value> {
+        BTreeMap::new()
+    }
+
     /// Runs `migrate` on a state, or only on its rooms of one kind, as if that had any `version`. Returns `None` if there is no such
     /// `migrate`, or if the container's `migrate` may rely on getting only the version that the state really has.
     #[doc(hidden)]

@@ -138,6 +138,10 @@ macro_rules! forward_container {
             $inner(self).parameters()
         }
 
+        fn argument_schemas(&self) -> ::std::collections::BTreeMap<String, $crate::wrapper::Value> {
+            $inner(self).argument_schemas()
+        }
+
         fn method(
             &self,
             name: &str,

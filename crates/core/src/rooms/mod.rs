@@ -654,6 +654,10 @@ impl<C: Container> Container for Rooms<C> {
         std::collections::BTreeMap::new()
     }
 
+    fn argument_schemas(&self) -> std::collections::BTreeMap<String, serde_json::Value> {
+        std::collections::BTreeMap::new()
+    }
+
     fn migrates(&self) -> bool {
         hints::migrates(self.inner())
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux_core::runtime::Liveness;
 use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, RoomName, Stamps, Viewer, laps};
-use rquickjs::{CatchResultExt, CaughtError, Coerced, Context, Ctx, Runtime, Value};
+use rquickjs::{CatchResultExt, CaughtError, Coerced, Context, Ctx, Function, Object, Runtime, Value};
 
 use crate::base::barrier::{self, Callback, Panic};
 use crate::base::call::{Action, Method};
@@ -436,6 +436,17 @@ impl Heap {
                 readers: texts_of("viewFunctions")?,
                 methods_get_context: !is_plain,
             })
+        })
+    }
+
+    /// Returns the JSON by which a wrapper from `conflux/checked` describes the arguments of a kind's `nth` method.
+    pub(crate) fn argument_schemas(&mut self, kind: &ScriptKind, nth: usize) -> Result<Option<String>, Cut> {
+        self.ask(kind, |ctx| {
+            let methods: Vec<Object<'_>> = world(ctx)?.get("methods")?;
+            let Some(method) = methods.get(nth) else { return Ok(None) };
+            let describe: Option<Function<'_>> = method.get("argumentSchemas")?;
+            let Some(describe) = describe else { return Ok(None) };
+            describe.call::<_, Option<String>>(())
         })
     }
 

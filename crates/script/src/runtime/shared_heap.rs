@@ -361,7 +361,7 @@ impl SharedHeap {
         let mut all = BTreeMap::new();
         for kind in &self.script.kinds {
             let Ok(texts) = self.enter().function_texts(kind) else { continue };
-            let prefix = kind.nth.map(|nth| format!("{}/", self.script.named_kinds[nth].name)).unwrap_or_default();
+            let prefix = self.prefix_of(kind);
             let mut add = |noun: &str, name: &str, text: &str, gets_context: bool| {
                 if let Some(names) = parameters::names_in(text) {
                     let after_context = Vec::from_iter(names.into_iter().skip(usize::from(gets_context)));
@@ -381,6 +381,26 @@ impl SharedHeap {
             }
         }
         all
+    }
+
+    /// See [`Container::argument_schemas`](conflux_core::Container::argument_schemas).
+    pub(crate) fn argument_schemas(&self) -> BTreeMap<String, Value> {
+        let mut all = BTreeMap::new();
+        for kind in &self.script.kinds {
+            for (nth, name) in kind.methods.iter().enumerate() {
+                // The heap is free between two methods, so a batch waits for at most one conversion.
+                let Ok(Some(json)) = self.enter().argument_schemas(kind, nth) else { continue };
+                if let Ok(schemas) = conflux_core::plain_json::from_str::<Value>(&json) {
+                    all.insert(format!("{}{name}", self.prefix_of(kind)), schemas);
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns the start of the names of a kind's rooms, such as `shop/`. It is empty for a script without kinds.
+    fn prefix_of(&self, kind: &ScriptKind) -> String {
+        kind.nth.map(|nth| format!("{}/", self.script.named_kinds[nth].name)).unwrap_or_default()
     }
 
     pub(crate) fn watch_copies(&self) {

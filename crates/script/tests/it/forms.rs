@@ -329,3 +329,19 @@ fn each_function_reports_its_parameters_after_the_context() {
     let plain = "module.exports = { methods: { add: (by) => by }, reduce: (count = 0, by) => count + (by ?? 0) }";
     assert_eq!(json!(load(&[("app.js", plain)]).unwrap().parameters()), json!({ "method add": ["by"] }));
 }
+
+#[test]
+fn a_checked_mutation_reports_its_json_schemas() {
+    let kinds = "
+        import { checked } from './checked.js'
+        const validate = (value) => (value === undefined ? { issues: [] } : { value })
+        const schemaOf = (jsonSchema) => ({ '~standard': { validate, ...jsonSchema } })
+        const text = schemaOf({ jsonSchema: { input: () => ({ type: 'string' }) } })
+        const date = schemaOf({ jsonSchema: { input() { throw new Error('no JSON has a date') } } })
+        const mutations = { plain() {}, bare: checked([schemaOf({})], () => {}), book: checked([text, date], () => {}) }
+        export const rooms = { hotel: { initialState: {}, mutations } }";
+    let checked = include_str!("../../../../packages/conflux/browser/checked.js");
+    let script = load(&[("app.js", kinds), ("checked.js", checked)]).unwrap();
+    let book = json!([{ "schema": { "type": "string" }, "optional": false }, { "schema": {}, "optional": true }]);
+    assert_eq!(json!(script.argument_schemas()), json!({ "hotel/book": book }));
+}
