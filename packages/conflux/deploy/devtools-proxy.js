@@ -1,16 +1,15 @@
 // A proxy on this computer's loopback address for the operators' port of a node.
 //
 // Its clients get a token that only the proxy accepts. The proxy exchanges that for the node's token, and sets the role.
+// It forwards no WebSockets, because the devtools use none.
 
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'
 import http from 'node:http'
 import { pipeline } from 'node:stream'
 import { Refusal } from './report.js'
-import { exchangeHello } from './socket-hello.js'
 
 /** @typedef {'read' | 'admin'} Role */
-/** @typedef {import('node:stream').Duplex} Duplex */
 
 /**
  * @typedef {object} Target
@@ -29,15 +28,8 @@ import { exchangeHello } from './socket-hello.js'
 /** The page needs these paths before it can send its token. They hold no data. */
 const PUBLIC_PATH = /^\/(?:devtools(?:\/[\w.-]*)?|inspect\/access)?(?:\?|$)/
 
-/** Browsers send the cookies of other local applications to every port. An extension would compress a socket's `hello`. */
-const DROPPED_HEADERS = new Set([
-  'authorization',
-  'connection',
-  'cookie',
-  'keep-alive',
-  'sec-websocket-extensions',
-  'upgrade',
-])
+/** Browsers send the cookies of other local applications to every port. */
+const DROPPED_HEADERS = new Set(['authorization', 'connection', 'cookie', 'keep-alive', 'upgrade'])
 
 /** @param {http.IncomingMessage} message */
 const passedHeaders = ({ headers }) =>
@@ -99,9 +91,9 @@ class DevtoolsProxy {
     if (this.#target === target) this.#target = undefined
   }
 
-  /** @param {unknown} token */
-  #accepts(token) {
-    const given = Buffer.from(typeof token === 'string' ? token : '')
+  /** @param {http.IncomingMessage} request */
+  #hasToken({ headers }) {
+    const given = Buffer.from(/^bearer +(\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '')
     return given.length === this.token.length && timingSafeEqual(given, Buffer.from(this.token))
   }
 
@@ -130,7 +122,7 @@ class DevtoolsProxy {
         'origin_refused',
         'open the link that `npm run deploy -- devtools` has printed',
       )
-    const hasToken = this.#accepts(/^bearer +(\S+)$/i.exec(request.headers.authorization ?? '')?.[1])
+    const hasToken = this.#hasToken(request)
     const isPublic = request.method === 'GET' && PUBLIC_PATH.test(request.url ?? '')
     if (!hasToken && !isPublic)
       return fail(response, 401, 'unauthorized', 'use the token in the link of `npm run deploy -- devtools`')
@@ -160,48 +152,6 @@ class DevtoolsProxy {
     })
     request.pipe(copy)
   }
-
-  /**
-   * Forwards a WebSocket. Its token is in its first message, because a browser cannot give it headers.
-   *
-   * @param {http.IncomingMessage} request
-   * @param {Duplex} socket
-   * @param {Buffer} head
-   */
-  async forwardSocket(request, socket, head) {
-    socket.on('error', () => socket.destroy())
-    const refuse = (/** @type {number} */ status) =>
-      socket.end(`HTTP/1.1 ${status} ${http.STATUS_CODES[status]}\r\nconnection: close\r\n\r\n`, () =>
-        socket.destroy(),
-      )
-    if (!isOwn(request) || request.method !== 'GET' || request.url?.split('?')[0] !== '/socket')
-      return void refuse(403)
-
-    const target = await this.target()
-    const copy = this.#copy(target, request, { connection: 'upgrade', upgrade: 'websocket' })
-    copy.on('upgrade', (answer, toNode, answered) => {
-      const accept = answer.headers['sec-websocket-accept']
-      socket.write(
-        `HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: websocket\r\nsec-websocket-accept: ${accept}\r\n\r\n`,
-      )
-      socket.write(answered)
-      socket.unshift(head)
-      const exchange = exchangeHello((token) => (this.#accepts(token) ? target.token : undefined))
-      pipeline(socket, exchange, toNode, () => {})
-      pipeline(toNode, socket, () => socket.destroy())
-      // The socket may have ended because the node has restarted, and now has another token.
-      toNode.on('end', () => this.#forget(target))
-    })
-    copy.on('response', (answer) => {
-      answer.resume()
-      refuse(answer.statusCode ?? 502)
-    })
-    copy.on('error', () => {
-      this.#forget(target)
-      refuse(502)
-    })
-    copy.end()
-  }
 }
 
 /**
@@ -216,9 +166,6 @@ export async function startProxy(options) {
     proxy.forward(request, response).catch((error) => {
       fail(response, 503, 'not_ready', error instanceof Refusal ? error.message : String(error))
     })
-  })
-  server.on('upgrade', (request, socket, head) => {
-    proxy.forwardSocket(request, socket, head).catch(() => socket.destroy())
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const { port } = /** @type {import('node:net').AddressInfo} */ (server.address())

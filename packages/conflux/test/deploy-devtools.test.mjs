@@ -8,11 +8,9 @@ import os from 'node:os'
 import path from 'node:path'
 import { json, text } from 'node:stream/consumers'
 import { test } from 'node:test'
-import { WebSocket, WebSocketServer } from 'ws'
 import { serveDevtools } from '../deploy/devtools.js'
 import { Machine } from '../deploy/machine.js'
 import { fileToSend } from '../deploy/sent-files.js'
-import { exchangeHello } from '../deploy/socket-hello.js'
 
 /** Starts a stand-in for a node, which answers with what it has received. It also stands in for its machine. */
 async function standIn(t, id, { isOld = false, isReady = true } = {}) {
@@ -31,9 +29,6 @@ async function standIn(t, id, { isOld = false, isReady = true } = {}) {
       return response.flushHeaders()
     }
     response.end(JSON.stringify({ id, role, site: headers['conflux-site'], body: await text(request) }))
-  })
-  new WebSocketServer({ server: node.server }).on('connection', (socket, { headers }) => {
-    socket.on('message', (message) => socket.send(`${headers['conflux-role']} ${message}`))
   })
   await once(node.server.listen(0, '127.0.0.1'), 'listening')
   node.port = node.server.address().port
@@ -124,40 +119,13 @@ test('events arrive at once, and their stream ends with its reader', async (t) =
   await once(node.streams[0], 'close')
 })
 
-test('a socket needs the token of the link, and gets the role', async (t) => {
+test('a request for a socket is forwarded as an ordinary one', async (t) => {
   const node = await standIn(t, 'a')
-  const { origin, token } = await open(t, [node], 'read')
-  async function greet(hello, options) {
-    const socket = new WebSocket(`${origin}/socket`, options)
-    await once(socket, 'open')
-    t.after(() => socket.terminate())
-    socket.send(JSON.stringify({ type: 'hello', ...hello }))
-    return socket
-  }
-  const socket = await greet({ token, page: 'p'.repeat(200) })
-  assert.match(String(await once(socket, 'message')), /^read {"type":"hello","token":"secret-of-a"/)
-  socket.send('next')
-  assert.equal(String((await once(socket, 'message'))[0]), 'read next')
-  await once(await greet({ token: 'wrong' }), 'close')
-  await assert.rejects(greet({ token }, { origin: 'http://other.example' }), /403/)
-})
-
-/** Returns what the node gets of a client's bytes. */
-function passed(bytes) {
-  const stream = exchangeHello((token) => (token === 'known' ? 'secret' : undefined))
-  const result = text(stream).catch(() => '')
-  for (const byte of bytes) stream.write(Buffer.from([byte]))
-  stream.end()
-  return result
-}
-
-test('a hello may arrive in pieces, and no damaged one passes without its token', async () => {
-  const hello = Buffer.from('{"type":"hello","token":"known"}')
-  const frame = Buffer.concat([Buffer.from([0x81, 0x80 + hello.length, 0, 0, 0, 0]), hello])
-  assert.match(await passed(frame), /"token":"secret"}$/)
-  for (const position of frame.keys())
-    for (const bit of [1, 0x40, 0x80])
-      assert.equal(await passed(frame.with(position, frame[position] ^ bit)), '')
+  node.server.on('upgrade', (_, socket) => socket.destroy())
+  const { ask } = await open(t, [node], 'read')
+  const upgrade = { connection: 'upgrade', upgrade: 'websocket' }
+  assert.equal((await ask('/socket', { ...upgrade, authorization: '' })).status, 401)
+  assert.equal((await ask('/socket', upgrade)).role, 'read')
 })
 
 test('requests share a tunnel through ssh, which reports its errors', async (t) => {
