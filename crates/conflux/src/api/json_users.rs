@@ -71,8 +71,8 @@ impl<C: Container> JsonUsers for Node<C> {
         let of_outbox = order.filter(|order| order.series == PageSeries::Outbox);
         // With audit, the leader refuses the invalid call of a user's page, so that it appears in the log of calls. It also
         // refuses that of an outbox, because another tab may be sending a copy to a node with other code.
-        let is_audited = !principal.is_operator() && order.is_some() && self.core().node.options.audit;
-        let leader_refuses = is_audited || of_outbox.is_some();
+        let is_audited = order.is_some() && self.core().node.options.audit;
+        let leader_refuses = !principal.is_operator() && (is_audited || of_outbox.is_some());
         let copy = leader_refuses.then(|| arguments.clone());
         let method = method_in(&*container, room, name, arguments).or_else(|error| {
             copy.and_then(|arguments| invalid_method(&*container, room, name, arguments)).ok_or(error)

@@ -51,16 +51,14 @@ pub(crate) fn edit_method<C: Container>(
 
 /// Builds a user's call that [`method_in`] has refused because its method is unknown or its room is missing. Returns
 /// `None` unless the container's type of methods can express it, and the leader is certain to fail it.
+///
+/// It must not build an operator's call, because the leader would run a built-in one such as `(edit)`.
 pub(crate) fn invalid_method<C: Container>(
     container: &C,
     room: Option<&RoomName>,
     name: &str,
     arguments: Vec<Value>,
 ) -> Option<C::Method> {
-    // The leader would run this call from an operator's outbox, whose role may not allow edits.
-    if name == EDIT {
-        return None;
-    }
     let is_refused = |method: &C::Method| container.users().allows(method).is_err();
     if room.is_some() && !conflux_core::addressing::kinds(container).is_empty() {
         let method = container.rooms()?.in_room(room?, C::Method::from_call(name, arguments).ok()?);
