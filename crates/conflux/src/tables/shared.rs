@@ -14,7 +14,7 @@ use std::time::Duration;
 use conflux_core::lookups::AwakeRooms;
 use conflux_core::{Index, panics};
 use serde_json::{Value, json};
-use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
+use tokio::sync::{Notify, OwnedMutexGuard, RwLock, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use crate::base::{process, watch};
@@ -83,8 +83,10 @@ pub struct Tables {
     settled: Mutex<Option<Arc<Inspected>>>,
     /// The permits of each [`SqlLane`].
     readers: [Arc<Semaphore>; 2],
-    /// Each statement that runs on a duplicate of the tables in memory holds a clone.
-    duplicate_users: Arc<()>,
+    /// Each duplicate of the tables in memory has a read guard. The lock is requested only with the turn.
+    duplicate_users: RwLock<()>,
+    /// Interrupts the statements that run on duplicates.
+    purge_begun: Notify,
     progress: watch::Sender<WriterProgress>,
     requested: AtomicU64,
     wake: Notify,
@@ -123,7 +125,8 @@ impl Tables {
             copy: Arc::default(),
             settled: Mutex::default(),
             readers: SqlLane::ALL.map(|lane| Arc::new(Semaphore::new(lane.readers_max() as usize))),
-            duplicate_users: Arc::default(),
+            duplicate_users: RwLock::default(),
+            purge_begun: Notify::new(),
             progress: watch::channel(WriterProgress::default()).0,
             requested: AtomicU64::new(0),
             wake: Notify::new(),
@@ -432,11 +435,8 @@ impl Tables {
         }
         let Reading { tables, mut copy } = self.read_current(OPERATOR_TIME).await?;
         copy.check_built(TableSet::MAX).map_err(|error| SqlError::Unavailable(error.to_string()))?;
-        if Arc::strong_count(&self.duplicate_users) > 1 {
-            return Err(SqlError::Unavailable(
-                "a statement of an operator still reads earlier rows of the tables".into(),
-            ));
-        }
+        self.purge_begun.notify_waiters();
+        drop(self.duplicate_users.write().await);
         *lock(&self.settled) = None;
         lock(&self.busy_since).get_or_insert_with(Instant::now);
         let purged = process::off_task(move || {

@@ -16,6 +16,7 @@ use crate::tables::shared::{Inspected, OPERATOR_TIME, Reading, SqlLane, Tables};
 use crate::tables::sqlite::Database;
 
 const NO_TABLES: &str = "the container declares no tables: see docs/guide/tables.md";
+const PURGED: &str = "a purge has interrupted the statement: run it again";
 
 /// How work reaches tables in memory, which have only the writer's connection.
 #[derive(Clone, Copy)]
@@ -71,22 +72,28 @@ impl Tables {
         params: Map<String, Value>,
     ) -> Result<SqlRows, SqlError> {
         let statement = Arc::new(OperatorStatement { sql, params });
-        // A duplicate costs as much as the tables are large, and most statements end sooner than a select must.
-        if !self.has_file() {
+        let run_fully = {
             let statement = statement.clone();
-            let attempt =
-                self.inspect(lane, move |database, inspected| match statement.run(database, inspected, SELECT_TIME) {
-                    Err(TableFault { kind: TableFaultKind::Overrun, .. }) => Ok(None),
-                    result => result.map(Some),
-                });
-            if let Some(rows) = attempt.await? {
-                return Ok(rows);
-            }
+            move |database: &mut Database, inspected: &Inspected| statement.run(database, inspected, OPERATOR_TIME)
+        };
+        if self.has_file() {
+            return self.inspect(lane, run_fully).await;
         }
-        self.inspect_with(lane, MemoryAccess::Duplicate, move |database, inspected| {
-            statement.run(database, inspected, OPERATOR_TIME)
-        })
-        .await
+
+        // A duplicate costs as much as the tables are large, and most statements end sooner than a select must.
+        let attempt =
+            self.inspect(lane, move |database, inspected| match statement.run(database, inspected, SELECT_TIME) {
+                Err(TableFault { kind: TableFaultKind::Overrun, .. }) => Ok(None),
+                result => result.map(Some),
+            });
+        if let Some(rows) = attempt.await? {
+            return Ok(rows);
+        }
+        tokio::select! {
+            biased;
+            () = self.purge_begun.notified() => Err(SqlError::Unavailable(PURGED.into())),
+            rows = self.inspect_with(lane, MemoryAccess::Duplicate, run_fully) => rows,
+        }
     }
 
     /// Returns an SQLite file with a plain copy of each table, and the index of its rows.
@@ -199,7 +206,7 @@ impl Reading {
         match access {
             MemoryAccess::Shared => work(shared, &inspected),
             MemoryAccess::Duplicate => {
-                let _user = tables.duplicate_users.clone();
+                let _user = tables.duplicate_users.try_read().expect("a purge locks it only during its own turn");
                 let mut duplicate = shared.duplicate()?;
                 drop(copy);
                 work(&mut duplicate, &inspected)

@@ -60,3 +60,26 @@ async fn a_slow_statement_in_memory_sees_rows_and_search() {
     assert_eq!(rows(&node, sql).await, [[json!(1_500_000), json!(7), json!(1)]]);
     node.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_interrupts_a_slow_statement_in_memory() {
+    let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap();
+    let mut model = Model::new();
+    // A purge may come before the statement has moved to its duplicate, so purges follow each other.
+    let purge_forever = async {
+        for id in 1.. {
+            change(&node, &mut model, "a", Method::Put(id, "w0".into())).await;
+            assert_eq!(node.purge().await.unwrap().members[0].pending, None);
+        }
+    };
+    tokio::select! {
+        biased;
+        result = node.sql(ENDLESS, Map::new()) => {
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains("a purge has interrupted"), "{error}");
+        }
+        () = purge_forever => {}
+    }
+    assert_eq!(node.purge().await.unwrap().members[0].pending, None);
+    node.close().await;
+}
