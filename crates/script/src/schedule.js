@@ -97,6 +97,7 @@ const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
  * @property {number} time when it is tried again
  * @property {number} minutes the length of the pause that ends then
  * @property {string} failure
+ * @property {true} [isHeld] whether the attempt has reached a held room
  */
 
 /**

@@ -53,6 +53,8 @@ pub enum StepRefusal {
     Rejection,
     /// The call has failed with this message, and may succeed later.
     Failure(String),
+    /// The call has reached a room that an operator holds, which this sentence names. A hold ends, so no room is given up for it.
+    Held(String),
     /// The call would change a full room. A user can keep a room full for ever, so the call is not retried.
     Full {
         /// A sentence that names the full room.

@@ -21,7 +21,7 @@ use crate::tree::{ObjectBuilder, Tree};
 /// A job takes no further room while this many are set aside.
 const ASIDE_MAX: usize = 100;
 
-/// At most this many jobs of a room wait only for rooms that are set aside. That is half of `JOBS_MAX` in `schedule.js`, so a room
+/// At most this many jobs of a room wait for rooms in which they have failed. That is half of `JOBS_MAX` in `schedule.js`, so a room
 /// in which a mutation always fails cannot keep the starting room from starting jobs.
 const WAITING_MAX: usize = 128;
 
@@ -106,6 +106,8 @@ pub(super) enum Visited<'a> {
     /// The mutation has not run, and will not.
     Skipped,
     Failed(&'a str),
+    /// The step has reached a held room, which this sentence names.
+    Held(&'a str),
     /// The mutation cannot take effect for this reason, and is not retried.
     GivenUp(&'a str),
 }
@@ -116,6 +118,7 @@ impl<'a> Visited<'a> {
         match refusal {
             StepRefusal::Rejection => Visited::Rejected,
             StepRefusal::Failure(failure) => Visited::Failed(failure),
+            StepRefusal::Held(reason) => Visited::Held(reason),
             StepRefusal::Full { reason, reached } => {
                 // The leader has judged a run in which the earlier steps of the batch took effect. If those have changed which
                 // rooms match, the refusal may be meant for another room.
@@ -171,6 +174,11 @@ fn failed_at(retry: &Tree) -> f64 {
 /// Returns whether a retry may run. Its failure lies in the future if the cluster's time has been set back since then.
 fn is_retry_due(retry: &Tree, has_come: impl Fn(f64) -> bool) -> bool {
     has_come(number_in(retry, "time")) || !has_come(failed_at(retry))
+}
+
+/// Returns whether a room was set aside because of a hold.
+fn is_held(retry: &Tree) -> bool {
+    retry.field("isHeld").is_some()
 }
 
 fn failure_of(retry: &Tree) -> &str {
@@ -235,9 +243,16 @@ impl<'a> StoredJob<'a> {
         !self.is_scanned() && self.aside.len() < ASIDE_MAX
     }
 
-    /// Returns whether only the rooms that are set aside are left.
+    /// Returns whether a room is set aside for another reason than a hold.
+    fn has_failures(self) -> bool {
+        let mut has_failures = false;
+        self.aside.each_property(|_, retry| has_failures |= !is_held(retry));
+        has_failures
+    }
+
+    /// Returns whether the job has passed its last room, and waits for a room in which it has failed.
     fn is_waiting(self) -> bool {
-        self.is_scanned() && self.aside.len() > 0
+        self.is_scanned() && self.has_failures()
     }
 
     /// Returns whether only the job's end is left.
@@ -317,16 +332,18 @@ impl<'a> StoredJob<'a> {
         let mut job = self.tree.clone();
         increase(&mut job, "otherSteps");
         job.put(key("isScanned"), Tree::Bool(true));
-        if self.aside.len() == 0 || waiting_jobs(schedule) < WAITING_MAX {
+        if !self.has_failures() || waiting_jobs(schedule) < WAITING_MAX {
             return AdvancedJob { job, problem: None };
         }
 
         let mut names = Vec::new();
-        for (room, retry) in self.retries() {
+        let mut aside = self.aside.clone();
+        for (room, retry) in self.retries().into_iter().filter(|(_, retry)| !is_held(retry)) {
             give_up(&mut job, &room, failure_of(retry));
+            aside.remove(key(&room));
             names.push(room.to_string());
         }
-        job.put(key("aside"), ObjectBuilder::default().build());
+        job.put(key("aside"), aside);
         let problem = format!(
             "the job of {} has given up the rooms in which it has failed, because {WAITING_MAX} other jobs already wait for \
              retries: {}",
@@ -343,7 +360,7 @@ impl<'a> StoredJob<'a> {
         match result {
             Visited::Succeeded => increase(&mut job, "rooms"),
             Visited::Rejected => increase(&mut job, "rejected"),
-            Visited::Skipped | Visited::Failed(_) => increase(&mut job, "otherSteps"),
+            Visited::Skipped | Visited::Failed(_) | Visited::Held(_) => increase(&mut job, "otherSteps"),
             Visited::GivenUp(reason) => {
                 give_up(&mut job, &visit.room, reason);
                 problem =
@@ -355,8 +372,12 @@ impl<'a> StoredJob<'a> {
         }
         let mut aside = self.aside.clone();
         match result {
-            Visited::Failed(failure) if !bugs::is(Bug::FailedRoomIsSkipped) => {
-                aside.put(key(&visit.room), next_retry(self.aside.field(&visit.room), failure, now_ms));
+            Visited::Failed(failure) | Visited::Held(failure) if !bugs::is(Bug::FailedRoomIsSkipped) => {
+                let mut retry = next_retry(self.aside.field(&visit.room), failure, now_ms);
+                if matches!(result, Visited::Held(_)) {
+                    retry.put(key("isHeld"), Tree::Bool(true));
+                }
+                aside.put(key(&visit.room), retry);
             }
             _ => aside.remove(key(&visit.room)),
         }
@@ -372,7 +393,7 @@ impl<'a> StoredJob<'a> {
     }
 }
 
-/// Counts the jobs of a schedule that wait only for rooms that are set aside.
+/// Counts the jobs of a schedule that wait for rooms in which they have failed.
 fn waiting_jobs(schedule: &Tree) -> usize {
     let mut count = 0;
     if let Some(jobs) = schedule.field("jobs") {

@@ -249,7 +249,7 @@ fn a_job_pauses_while_a_hundred_rooms_are_set_aside() {
     shop.start("notify");
     // The leader refuses these steps, as it does for rooms that are held.
     for _ in 0..101 {
-        let refused = (shop.job().unwrap().method)(0, Some(&StepRefusal::of_failure("it is held")));
+        let refused = (shop.job().unwrap().method)(0, Some(&StepRefusal::Held("it is held".into())));
         shop.decide([refused]);
     }
     let progress = shop.job().unwrap().progress;
@@ -303,15 +303,35 @@ fn a_done_that_would_change_a_full_room_ends_its_job() {
     assert!(shop.job().is_none());
 }
 
-#[test]
-fn a_room_that_always_fails_keeps_only_half_of_the_jobs_open() {
-    let mut shop = Shop::with(&[("anna", "throws")]);
+/// Starts 128 jobs, which set `anna` aside for this reason, and pass their last room.
+fn shop_with_waiting_jobs(mood: &str, refusal: &StepRefusal) -> Shop {
+    let mut shop = Shop::with(&[("anna", mood)]);
     for _ in 0..128 {
         action(shop.app.call("shop", "start", &json!(["notify", ["old"]])));
     }
     for job in shop.jobs() {
-        shop.decide([(job.method)(0, Some(&StepRefusal::of_failure("broken"))), (job.method)(1, None)]);
+        shop.decide([(job.method)(0, Some(refusal)), (job.method)(1, None)]);
     }
+    shop
+}
+
+#[test]
+fn a_hold_makes_no_job_give_up_a_room() {
+    let held = StepRefusal::Held("it is held".into());
+    let failed = StepRefusal::of_failure("broken");
+    for (earlier, last) in [(&failed, &held), (&held, &failed)] {
+        let mut shop = shop_with_waiting_jobs("fine", earlier);
+        shop.start("notify");
+        let job = shop.job().unwrap();
+        shop.decide([(job.method)(0, Some(last)), (job.method)(1, None)]);
+        let counts = Vec::from_iter(shop.jobs().iter().map(|job| (job.progress.aside, job.progress.rejected)));
+        assert_eq!(counts, [(1, 0); 129]);
+    }
+}
+
+#[test]
+fn a_room_that_always_fails_keeps_only_half_of_the_jobs_open() {
+    let mut shop = shop_with_waiting_jobs("throws", &StepRefusal::of_failure("broken"));
     shop.start("notify");
     shop.work();
     assert!(shop.has_reported(0, 1));

@@ -12,7 +12,7 @@ use crate::base::violation::{Checked, Wrong, hold};
 /// A job takes no further room while this many are set aside.
 const ASIDE_MAX: usize = 100;
 
-/// A job gives up the rooms that it has set aside if this many jobs of its starting room already wait for such rooms.
+/// A job gives up the rooms in which it has failed if this many jobs of its starting room already wait for such rooms.
 const WAITING_MAX: usize = 128;
 
 /// The names of some rooms.
@@ -64,9 +64,14 @@ fn aside(job: &Value) -> impl Iterator<Item = (&String, &Value)> {
     job["aside"].as_object().into_iter().flatten()
 }
 
-/// Returns whether a job has only the rooms left that are set aside.
+/// Returns the rooms that a job has set aside for another reason than a hold.
+fn failed_rooms(job: &Value) -> RoomNames {
+    aside(job).filter(|(_, retry)| retry["isHeld"] != true).map(|(room, _)| room.clone()).collect()
+}
+
+/// Returns whether a job has passed its last room, and waits for a room in which it has failed.
 fn is_waiting(job: &Value) -> bool {
-    job["isScanned"] == true && aside(job).next().is_some()
+    job["isScanned"] == true && !failed_rooms(job).is_empty()
 }
 
 impl JobChecks {
@@ -161,7 +166,7 @@ impl WatchedJob {
     fn check_end_of_scan(&mut self, after: &Value, waiting: usize, what: &str) -> Checked {
         let before = &self.stored;
         let set_aside = RoomNames::from_iter(aside(before).map(|(room, _)| room.clone()));
-        let given_up = if waiting < WAITING_MAX { RoomNames::new() } else { set_aside.clone() };
+        let given_up = if waiting < WAITING_MAX { RoomNames::new() } else { failed_rooms(before) };
         let kept = RoomNames::from_iter(aside(after).map(|(room, _)| room.clone()));
         let is_right = kept == &set_aside - &given_up && turns(after) == turns(before) + given_up.len() as u64;
         hold!(Jobs, is_right, "{what} must give up exactly the rooms {given_up:?}: {before} becomes {after}")?;

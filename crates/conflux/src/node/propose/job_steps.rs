@@ -243,7 +243,7 @@ impl<C: Container> Term<C> {
                     Some(StepRefusal::Full { reason: reason.clone(), reached: step.ran.reached.clone() })
                 }
                 Some(Objection::Held(room)) => {
-                    Some(StepRefusal::of_failure(&format!("it has reached {room:?}, which an operator holds")))
+                    Some(StepRefusal::Held(format!("it has reached {room:?}, which an operator holds")))
                 }
                 // The forecast has the rooms to load, and those whose timers go first.
                 Some(Objection::Absent | Objection::Timer | Objection::Outdated) => None,

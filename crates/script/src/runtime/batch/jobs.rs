@@ -43,7 +43,9 @@ impl<'a> BatchRunner<'_, 'a> {
         let now_ms = self.lent.time_ms;
 
         let (name, advanced) = match (called.name(), &refusal) {
-            (FINISH, Some(StepRefusal::Failure(failure))) => (RESCHEDULE, job.after_failed_end(failure, now_ms)),
+            (FINISH, Some(StepRefusal::Failure(failure) | StepRefusal::Held(failure))) => {
+                (RESCHEDULE, job.after_failed_end(failure, now_ms))
+            }
             (FINISH, _) => return self.run_scheduled(call, position, place, length_max),
             _ => match self.find_step(job) {
                 // The leader discards a run whose table is not ready.
