@@ -79,7 +79,7 @@ fn a_refused_edit_changes_nothing() {
     edit(&node, "", &[&place.write("broken.json", "[\n{op}]")]).ended_with(2).says(&["broken.json", "line 2"]);
     node.ask(&["edit", "--room", "anna", "--reason", " "]).ended_with(2).says(&["the reason is empty"]);
     let file = place.write("patch.json", PATCH);
-    node.ask(&["edit", "--reason", "a test", &file]).ended_with(1).says(&["pass --room"]);
+    node.ask(&["edit", "--reason", "a test", &file]).ended_with(2).says(&["pass --room"]);
     node.ask(&["perform", "(edit)", PATCH, "\"a test\"", "--room", "anna"]).ended_with(2);
     node.ask(&["perform", "(edit)", PATCH, "\"a test\"", "--room", "anna", "--dry-run"]).ended_with(2);
     node.ask(&["rooms", "--hold", "--prefix", "anna"]).ended_with(0);

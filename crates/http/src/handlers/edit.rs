@@ -10,6 +10,7 @@ use conflux::timeline::{CallOutcome, CallResult, DryRun};
 use conflux::{Failure, JsonOutcome, RoomName};
 use serde_json::json;
 
+use crate::context::scope::Scope;
 use crate::context::{AppState, body};
 use crate::handlers::admin::not_changed;
 use crate::handlers::perform::check_chosen;
@@ -22,6 +23,10 @@ pub(crate) async fn edit(State(app): State<Arc<AppState>>, request: Request) -> 
     let edit: RoomEdit = body::read(request, &app.options.limits, form).await?;
     if let Some(id) = &edit.request_id {
         check_chosen(id)?;
+    }
+    let scope = Scope::new(&app.node, edit.room.as_deref())?;
+    if !scope.is_room && app.node.users().is_some_and(|users| users.has_rooms()) {
+        return Err(response::missing_room());
     }
     let answer = if edit.dry_run {
         let _permit = app.heavy.acquire().await.expect("it is never closed");

@@ -81,6 +81,11 @@ impl IntoResponse for Refused {
     }
 }
 
+/// Returns the refusal of a request that names no room, although the container has rooms.
+pub(crate) fn missing_room() -> Refused {
+    Refused::bad("bad_room", format!("{NEEDS_ROOM}: add `room` to the request, or --room to the command"))
+}
+
 impl From<CallError> for Refused {
     fn from(error: CallError) -> Refused {
         let message = error.to_string();
@@ -88,9 +93,7 @@ impl From<CallError> for Refused {
             CallError::UnknownMethod { near, methods, .. } => {
                 Refused::bad("unknown_method", message).with("near", near).with("methods", methods)
             }
-            CallError::Arguments { message, .. } if message == NEEDS_ROOM => {
-                Refused::bad("bad_room", format!("{NEEDS_ROOM}: add `room` to the request, or --room to the command"))
-            }
+            CallError::Arguments { message, .. } if message == NEEDS_ROOM => missing_room(),
             CallError::Arguments { .. } => Refused::bad("bad_arguments", message),
         }
     }

@@ -191,6 +191,8 @@ async fn responses_match_the_documented_set_exactly() {
         walk.ask(&server, "post /rooms/edit", "/rooms/edit", &headers, &edit.to_string()).await;
         walk.ask(&server, "/outcome/{request_id}", &format!("/outcome/{name}"), &[], "").await;
     }
+    let edit = json!({"room": "r1", "patch": [], "reason": "a test"});
+    walk.ask(&server, "post /rooms/edit", "/rooms/edit", &headers, &edit.to_string()).await;
     walk.ask(&server, "/outcome/{request_id}", "/outcome/undecided", &[], "").await;
     walk.ask(&server, "/outcome/{request_id}", "/outcome/%ff", &[], "").await;
     for body in [
