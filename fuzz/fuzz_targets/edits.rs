@@ -36,10 +36,6 @@ fuzz_target!(|json: &[u8]| {
     let Ok(patch) = plain_json::from_slice(json) else { return };
     let mut state = CONTAINER.initial();
     if let Some(undo) = edit(&mut state, patch) {
-        // An undo can hold a number that no call may have.
-        if Method::from_call("(edit)", vec![undo.clone()]).is_err() {
-            return;
-        }
         edit(&mut state, undo).expect("the undo is accepted");
     }
     assert_eq!(state, CONTAINER.initial());

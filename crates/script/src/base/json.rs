@@ -53,10 +53,15 @@ pub(crate) fn fault_in_file(text: &str) -> Option<String> {
     Some(format!("it is not JSON: {error}{hint}"))
 }
 
+/// Returns the offset and the digits of the first integer in a JSON text that is beyond JavaScript's safe range.
+pub(crate) fn long_number_in(text: &str) -> Option<(usize, &str)> {
+    let is_long = |digits: &str| digits.parse::<i64>().map_or(true, |whole| whole.unsigned_abs() > WHOLE_MAX);
+    whole_numbers(text).find(|(_, digits)| is_long(digits))
+}
+
 /// Describes the first number in a JSON file that JavaScript would change, with its line and a fix.
 pub(crate) fn long_number_in_file(text: &str) -> Option<String> {
-    let is_long = |digits: &str| digits.parse::<i64>().map_or(true, |whole| whole.unsigned_abs() > WHOLE_MAX);
-    let (at, digits) = whole_numbers(text).find(|(_, digits)| is_long(digits))?;
+    let (at, digits) = long_number_in(text)?;
     let line = 1 + text[..at].matches('\n').count();
     Some(format!("line {line} has the number {digits}: {}", advice()))
 }

@@ -1,7 +1,7 @@
 //! Applies the JSON patch (RFC 6902) of an operator's edit.
 //!
 //! A person writes such a patch, so it has all operations of the standard, and each error says how to correct it. An undo needs
-//! three more fields: `digest` and `absent` in a `test`, and `before` in an `add`.
+//! more fields: `version`, `digest` and `absent` in a `test`, `before` in an `add`, and `json` in place of `value`.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,7 @@ use conflux_core::json_patch::Diff;
 use conflux_core::mutation::SCHEDULE;
 use conflux_core::text::shortened;
 
+use super::json::read;
 use super::keys::array_index;
 use super::patch::{Insertions, unescaped};
 use super::{Name, Tree};
@@ -43,6 +44,13 @@ pub(crate) enum OperationError {
     NoVerb,
     #[error("needs a `value`")]
     NoValue,
+    #[error("needs the text of a JSON value as `json`")]
+    NoJson,
+    #[error(
+        "expects another version of the state, which an upgrade has brought to version {0}: look at the present state, and write \
+         a new patch"
+    )]
+    OtherVersion(u32),
     #[error(r#"needs a JSON pointer as `{0}`, such as "/items/0/name". In a key, write ~0 for ~, and ~1 for /"#)]
     NoPointer(&'static str),
     #[error("names /{SCHEDULE}, which has the timers, effects and jobs: change those with `conflux pending`")]
@@ -68,8 +76,8 @@ pub(crate) enum OperationError {
 }
 
 impl Tree {
-    /// Returns a room's state, which must lack its schedule, after an operator's patch.
-    pub(crate) fn edited(&self, patch: &Tree) -> Result<Tree, PatchRefusal> {
+    /// Returns a room's state, which must lack its schedule, after an operator's patch. `version` is that of its kind.
+    pub(crate) fn edited(&self, patch: &Tree, version: u32) -> Result<Tree, PatchRefusal> {
         if !patch.is_list() {
             return Err(PatchRefusal::NotAList);
         }
@@ -77,7 +85,7 @@ impl Tree {
             return Err(PatchRefusal::TooLong(patch.len()));
         }
         let work_left = self.weight().saturating_mul(2).saturating_add(Growth::Call.max(0));
-        let mut patcher = Patcher { state: self.clone(), work_left, insertions: BTreeMap::new() };
+        let mut patcher = Patcher { state: self.clone(), version, work_left, insertions: BTreeMap::new() };
         for (number, operation) in (1..).zip(patch.items()) {
             patcher.apply(operation).map_err(|problem| PatchRefusal::Operation { number, problem })?;
         }
@@ -128,6 +136,7 @@ impl Tree {
 /// A state to which the operations of a patch are being applied.
 struct Patcher {
     state: Tree,
+    version: u32,
     /// The weight that the remaining operations may place or hash. A few copies of the state into itself would otherwise make
     /// a value that no machine can visit.
     work_left: u64,
@@ -138,7 +147,7 @@ struct Patcher {
 impl Patcher {
     fn apply(&mut self, operation: &Tree) -> Result<(), OperationError> {
         let path = || pointer(operation, "path");
-        let value = || operation.field("value").cloned().ok_or(OperationError::NoValue);
+        let value = || value_of(operation);
         match operation.field("op").and_then(Tree::as_str) {
             Some("add") => self.add(path()?, value()?, operation.field("before").and_then(Tree::as_text)),
             Some("remove") => self.remove(path()?),
@@ -209,17 +218,25 @@ impl Patcher {
     }
 
     fn test(&mut self, path: &str, operation: &Tree) -> Result<(), OperationError> {
+        if let Some(version) = operation.field("version") {
+            if !version.has_same_json(&Tree::number(f64::from(self.version))) {
+                return Err(OperationError::OtherVersion(self.version));
+            }
+            // The version may be all that is tested.
+            if ["value", "json", "digest", "absent"].iter().all(|name| operation.field(name).is_none()) {
+                return Ok(());
+            }
+        }
         if matches!(operation.field("absent"), Some(Tree::Bool(true))) {
             return self.test_absence(path);
         }
         let found = self.existing(path)?;
-        let is_equal = match (operation.field("value"), operation.field("digest").and_then(Tree::as_str)) {
-            (Some(expected), _) => found.passes_for(expected),
-            (None, Some(digest)) => {
+        let is_equal = match (value_of(operation), operation.field("digest").and_then(Tree::as_str)) {
+            (Err(OperationError::NoValue), Some(digest)) => {
                 self.spend(&found)?;
                 found.test_digest() == digest
             }
-            (None, None) => return Err(OperationError::NoValue),
+            (expected, _) => found.passes_for(&expected?),
         };
         if is_equal { Ok(()) } else { Err(differs(path, &found)) }
     }
@@ -249,6 +266,15 @@ impl Patcher {
         self.work_left = self.work_left.checked_sub(value.weight()).ok_or(OperationError::TooMuchWork)?;
         Ok(())
     }
+}
+
+/// Returns the value of an operation, which has it either as `value` or as the text `json`.
+fn value_of(operation: &Tree) -> Result<Tree, OperationError> {
+    if let Some(value) = operation.field("value") {
+        return Ok(value.clone());
+    }
+    let json = operation.field("json").ok_or(OperationError::NoValue)?;
+    json.as_str().and_then(|json| read(json).ok()).ok_or(OperationError::NoJson)
 }
 
 /// Returns the JSON pointer in one field of an operation.

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use conflux_core::json_patch::patch_between;
 
 use super::json::read;
-use super::{ObjectBuilder, Tree};
+use super::{Name, ObjectBuilder, Tree};
+use crate::base::json::long_number_in;
 
 /// The size limit of an undo. The rest of a result is for the edit's reason.
 pub(crate) const UNDO_BYTES_MAX: usize = 56 << 10;
@@ -19,13 +20,37 @@ const TESTED_BYTES_MAX: usize = 256;
 /// If more items of a list have changed, the whole list is tested, because each item must be compared with all others.
 const TESTED_ITEMS_MAX: usize = 16;
 
+/// A deeper value is written as text, because the levels of the undo around it could exceed the limit of a call.
+const VALUE_DEPTH_MAX: usize = 64;
+
 /// Returns the patch that turns the state `after` an edit into that `before` it, or `None` if that patch is too large.
-pub(crate) fn undo_patch(before: &Tree, after: &Tree) -> Option<Tree> {
+/// `version` is that of the room's kind.
+pub(crate) fn undo_patch(before: &Tree, after: &Tree, version: u32) -> Option<Tree> {
     let inverse = patch_between(after, before).filter(|json| json.len() <= UNDO_BYTES_MAX)?;
     let inverse = read(std::str::from_utf8(&inverse).ok()?).ok()?;
     let tests = tested_paths(&inverse, after)?.into_iter().map(|path| test_of(path, after));
-    let undo = Tree::list(tests.chain(inverse.items().cloned()));
+    let operations = [test_of_version(version)].into_iter().chain(tests).chain(inverse.items().cloned());
+    let undo = Tree::list(operations.map(fit_for_call));
     (undo.text_length() <= UNDO_BYTES_MAX).then_some(undo)
+}
+
+/// Returns the operation that fails after a migration, which has not converted the old values.
+fn test_of_version(version: u32) -> Tree {
+    let mut test = new_test("");
+    test.add(b"version", Tree::number(f64::from(version)));
+    test.build()
+}
+
+/// Replaces the `value` of an operation by its `json`, if the arguments of a call could not have that value.
+fn fit_for_call(mut operation: Tree) -> Tree {
+    let Some(value) = operation.field("value") else { return operation };
+    let json = value.to_json();
+    let has_long_number = long_number_in(&String::from_utf8_lossy(&json)).is_some();
+    if has_long_number || value.is_deeper_than(VALUE_DEPTH_MAX, &mut |_| false) {
+        operation.remove(Name::new(b"value"));
+        operation.put(Name::new(b"json"), Tree::text(&json));
+    }
+    operation
 }
 
 /// The changes that a patch makes inside one list.
@@ -86,9 +111,7 @@ fn is_distinct(item: &Tree, list: &Tree) -> bool {
 
 /// Returns the operation that tests whether `path` is still as in the state `after`.
 fn test_of(path: &str, after: &Tree) -> Tree {
-    let mut test = ObjectBuilder::with_capacity(3);
-    test.add(b"op", Tree::text(b"test"));
-    test.add(b"path", Tree::text(path.as_bytes()));
+    let mut test = new_test(path);
     match after.pointed(path) {
         None => test.add(b"absent", Tree::Bool(true)),
         Some(value) if value.append_text_within(&mut Vec::new(), TESTED_BYTES_MAX).is_ok() => {
@@ -97,4 +120,11 @@ fn test_of(path: &str, after: &Tree) -> Tree {
         Some(value) => test.add(b"digest", Tree::text(value.test_digest().as_bytes())),
     }
     test.build()
+}
+
+fn new_test(path: &str) -> ObjectBuilder {
+    let mut test = ObjectBuilder::with_capacity(3);
+    test.add(b"op", Tree::text(b"test"));
+    test.add(b"path", Tree::text(path.as_bytes()));
+    test
 }

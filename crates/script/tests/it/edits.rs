@@ -1,6 +1,7 @@
 //! An operator's edits of a room, and their undos.
 
-use conflux_core::{Decision, Random};
+use conflux_core::{Decision, Payload, Random};
+use conflux_script::Method;
 use serde_json::{Map, Value, json};
 
 use crate::common::in_rooms::{App, result};
@@ -73,7 +74,11 @@ fn assert_rejects(app: &mut App, room: &str, patch: &Value, part: &str) {
 fn an_edit_is_an_ordinary_patch_with_its_reason_and_undo() {
     let mut app = shop(&json!(1));
     let logged: Value = serde_json::from_str(&action(edit(&mut app, &replace("/credit", 5)))).unwrap();
-    let undo = json!([{"op": "test", "path": "/credit", "value": 5}, {"op": "replace", "path": "/credit", "value": 0}]);
+    let undo = json!([
+        {"op": "test", "path": "", "version": 1},
+        {"op": "test", "path": "/credit", "value": 5},
+        {"op": "replace", "path": "/credit", "value": 0},
+    ]);
     let result = json!({"reason": "ticket 17", "undo": undo});
     assert_eq!(logged, json!({"type": "(edit)", "result": result, "patch": replace("/credit", 5)}));
     assert!(matches!(edit(&mut app, &replace("/credit", 5)), Decision::Nothing));
@@ -138,6 +143,9 @@ fn a_mistaken_patch_changes_nothing() {
     for (operation, part) in [
         (json!(1), "operation 2 of the patch needs an `op`"),
         (json!({"op": "add", "path": "/x"}), "needs a `value`"),
+        (json!({"op": "add", "path": "/x", "json": "{"}), "the text of a JSON value"),
+        (json!({"op": "test", "path": "", "version": 2}), "another version of the state"),
+        (json!({"op": "test", "path": "/credit", "version": 1, "value": 1}), "which now has 0"),
         (add("credit"), "JSON pointer"),
         (add("/a~2"), "JSON pointer"),
         (add("/data/list/3"), "cannot add"),
@@ -194,11 +202,26 @@ fn an_undo_keeps_unrelated_later_work() {
     let patch =
         json!([{"op": "remove", "path": "/data/gone"}, {"op": "add", "path": "/data/orders/0/paid", "value": true}]);
     let undo = undo_of(&mut app, &patch);
-    assert!(undo[1]["digest"].is_string(), "{undo}");
+    assert!(undo[2]["digest"].is_string(), "{undo}");
     action(app.call("shop/a", "store", &json!([{"n": 2, "orders": [{"note": note, "paid": true}, {}]}])));
     action(edit(&mut app, &undo));
     let expected = json!({"gone": 1, "n": 2, "orders": [{"note": note, "paid": false}, {}]});
     assert_eq!(data(&app).to_string(), expected.to_string());
+}
+
+#[test]
+fn an_undo_is_a_valid_argument_for_any_old_value() {
+    let deep = (0..90).fold(json!(0), |inner, _| json!([inner]));
+    for old in [json!(1e18), json!({"n": [-1e20]}), deep] {
+        let mut app = shop(&old);
+        let before = text(&app);
+        let undo = undo_of(&mut app, &replace("/data", 1));
+        assert!(undo[2]["json"].is_string(), "{undo}");
+        let redo = undo_of(&mut app, &undo);
+        assert_eq!(text(&app), before);
+        action(edit(&mut app, &redo));
+        Method::from_call("(edit)", vec![undo, redo]).unwrap();
+    }
 }
 
 fn below(random: &mut Random, bound: usize) -> usize {

@@ -81,16 +81,17 @@ impl BatchRunner<'_, '_> {
         let arguments = tree::read(called.arguments()).map_err(|_| EditRefusal::Arguments)?;
         let (patch, reason) = arguments.item(0).zip(arguments.item(1)).ok_or(EditRefusal::Arguments)?;
         let before = self.editable_state(called.room())?;
-        let after = before.edited(patch)?;
+        let version = self.kind.version;
+        let after = before.edited(patch, version)?;
         if after.has_same_json(&before) {
             return Ok(None);
         }
         if self.kind.has_mutation(TEXT_MUTATION) && !has_same_field(&before, &after, TEXT_KEY) {
             return Err(EditRefusal::SharedText);
         }
-        let undo = undo_patch(&before, &after).ok_or(EditRefusal::TooLarge)?;
+        let undo = undo_patch(&before, &after, version).ok_or(EditRefusal::TooLarge)?;
         // The undo will be an edit, whose own undo must fit, too.
-        if undo_patch(&after, &before).is_none() {
+        if undo_patch(&after, &before, version).is_none() {
             return Err(EditRefusal::TooLarge);
         }
 
