@@ -10,11 +10,11 @@ export const mutations = {
   buy({ state }) { state.cart.count += 1 },
 }`
 
-const recipe = (heading) => blockOf(manualPage('reference/failures.md').split(`### ${heading}\n`)[1], 'js')
+const recipe = (heading) => blockOf(manualPage('reference/failures.md').split(`### ${heading}\n`)[1], 'ts')
 
 /** Makes a call fail, and ends the node at once. Returns the failure's id, its caller, and the body that has the id. */
 async function deliver(t, heading, packages, variablesOf) {
-  const programs = new Programs(t, { 'app.js': APP, 'server.js': recipe(heading) })
+  const programs = new Programs(t, { 'app.js': APP, 'server.ts': recipe(heading) })
   programs.link(...packages)
   const bodies = []
   const port = await programs.listen(
@@ -23,7 +23,7 @@ async function deliver(t, heading, packages, variablesOf) {
       response.end('{}')
     }),
   )
-  const node = await programs.node(['--server', 'server.js', '--guests'], {
+  const node = await programs.node(['--server', 'server.ts', '--guests'], {
     ...BY_NODE,
     ...variablesOf(`127.0.0.1:${port}`),
   })
