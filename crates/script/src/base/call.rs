@@ -191,7 +191,11 @@ impl Payload for Method {
 
     /// Rejects numbers that JavaScript would change, and values that nest too deeply.
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
-        argument::check(name, &arguments)?;
+        if name == mutation::EDIT {
+            argument::check_edit(name, &arguments)?;
+        } else {
+            argument::check(name, &arguments)?;
+        }
         Ok(Method::new(name, arguments))
     }
 }
