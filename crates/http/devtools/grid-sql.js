@@ -30,8 +30,14 @@ export const PAGE_ROWS = 100
 const VALUE_BYTES_MAX = 1000
 const CUT_LENGTH = 250
 
-/** The forms of a {@link Mark}. A result has a blob as text, and a long value only in part. */
-const [PLAIN, BLOB, CUT] = [0, 1, 2]
+/** The forms of a {@link Mark}. A result has a blob as text, a long value only in part, and a large real as a rounded integer. */
+const [PLAIN, BLOB, CUT, REAL] = [0, 1, 2, 3]
+
+/** The types to which a value of those forms must be converted back. */
+const CASTS = new Map([
+  [BLOB, 'blob'],
+  [REAL, 'real'],
+])
 
 const COMPARISON = /^(<=|>=|!=|<|>|=)\s*(.*)$/s
 
@@ -71,7 +77,9 @@ function containing(name, text, bind) {
   if (/^\p{ASCII}*$/u.test(text))
     return `${name} like ${bind(`%${text.replace(/[%_\\]/g, '\\$&')}%`)} escape '\\'`
   const pattern = text.replace(/[*?[]|\p{Cased}/gu, (letter) => {
-    const cases = [letter, letter.toLowerCase(), letter.toUpperCase()]
+    const upper = letter.toUpperCase()
+    // Sigma has two lower cases.
+    const cases = [letter, letter.toLowerCase(), upper, ...(upper === 'Σ' ? 'σς' : '')]
     return `[${cases.filter((one) => Array.from(one).length === 1).join('')}]`
   })
   return `${name} glob ${bind(`*${pattern}*`)}`
@@ -93,6 +101,7 @@ function conditionOf(column, filter, bind) {
   }
   if (isNumeric(column) && !/^[-+]?(\d+\.?\d*|\.\d+)(e[-+]?\d+)?$/i.test(text))
     throw new Error(`The filter of ${column.name} needs a number, as in 5 or >=5, but is “${filter}”.`)
+  if (column.type === 'real') return `${name} ${operator} cast(${bind(text)} as real)`
   // SQLite converts the text for a column of numbers, and keeps digits that JavaScript would round.
   return sign || isNumeric(column) ? `${name} ${operator} ${bind(text)}` : containing(name, text, bind)
 }
@@ -135,7 +144,8 @@ export function orderOf({ columns, keys }, { sort }) {
 function following(source, order, marks, descends, bind) {
   const sign = descends ? '<' : '>'
   /** @param {Mark} mark */
-  const bound = ([value, form]) => (form === BLOB ? `cast(${bind(value)} as blob)` : bind(value))
+  const bound = ([value, form]) =>
+    CASTS.has(form) ? `cast(${bind(value)} as ${CASTS.get(form)})` : bind(value)
   if (source.keys.includes(order[0])) return `(${listed(order)}) ${sign} (${marks.map(bound).join(', ')})`
 
   const sorted = quoted(order[0])
@@ -174,9 +184,8 @@ export function pageStatement(source, position) {
   const cells = source.columns.map(
     ({ name }) => `iif(${isLong(name)}, substr(${quoted(name)}, 1, ${CUT_LENGTH}), ${quoted(name)})`,
   )
-  const forms = order.map(
-    (name) => `iif(${isLong(name)}, ${CUT}, iif(typeof(${quoted(name)}) = 'blob', ${BLOB}, ${PLAIN}))`,
-  )
+  const byType = `when 'blob' then ${BLOB} when 'real' then ${REAL} else ${PLAIN} end`
+  const forms = order.map((name) => `iif(${isLong(name)}, ${CUT}, case typeof(${quoted(name)}) ${byType})`)
   const orderBy = `order by ${order.map((name) => quoted(name) + (descends ? ' desc' : '')).join(', ')}`
   // The inner statement sorts only the keys, so its time does not depend on the width of the rows.
   const keys = listed(source.keys)

@@ -29,6 +29,7 @@ export const rooms = {
     },
     mutations: {
       put({ state }, items) { Object.assign(state.items, items) },
+      parse({ state }, json) { Object.assign(state.items, JSON.parse(json)) },
       line({ state }, queue) { state.queue = queue },
     },
     invariant(state) {
@@ -99,6 +100,15 @@ test('the pages of each order have each row once, and filters keep the right row
   assert.equal(await matches({ order: '>= 12.3', sold: 'true' }), 1)
   assert.equal(await matches({ order: '!=0.1' }), PAGE_ROWS + 1)
   await assert.rejects(matches({ order: '<many' }), /needs a number/)
+
+  // JSON has 2 ** 60 as an integer with other digits.
+  const large = { title: 'οδος', order: 2 ** 60 }
+  await dev.perform({ room: 'shop/a', method: 'parse', args: [JSON.stringify({ 200: large, 201: large })] })
+  assert.equal(await matches({ order: String(large.order), title: 'ΟΔΟΣ' }), 2)
+  const position = { sort: 'order', descending: true }
+  const [first, second] = await rowsAt(position)
+  const [next] = await rowsAt({ ...position, beyond: marksOf(source, position, first) })
+  assert.deepEqual(next, second)
 })
 
 test('a person sorts, filters and pages, finds a user, and cancels a statement', async (t) => {
