@@ -197,6 +197,48 @@ function resultProblem(result, state, { hasChanged, hasListed, isForUser }) {
   return undefined
 }
 
+/**
+ * Describes a thrown object that is not an `Error`. Many libraries throw objects with a `message`. Other values may be secret.
+ *
+ * @param {any} thrown
+ */
+function thrownObjectText(thrown) {
+  try {
+    if (typeof thrown.message === 'string') return `an object with the message ${stringify(thrown.message)}`
+    const names = keys(thrown).slice(0, 5)
+    return names.length === 0 ? 'an object' : `an object with the keys ${names.join(', ')}`
+  } catch {
+    return 'an object'
+  }
+}
+
+/** @param {any} cause */
+function causeText(cause) {
+  if (typeof cause !== 'object') return String(cause)
+  const { name, message } = cause
+  if (typeof name !== 'string' || typeof message !== 'string') return thrownObjectText(cause)
+  return message === '' ? name : `${name}: ${message}`
+}
+
+/**
+ * Returns the end of a failure's message, with up to three causes. The first error of an `AggregateError` counts as its cause.
+ *
+ * @param {any} error
+ */
+function causesText(error) {
+  let text = ''
+  try {
+    for (let cause = error, depth = 0; depth < 3; depth++) {
+      cause = cause?.cause ?? (cause?.name === 'AggregateError' ? cause.errors[0] : undefined)
+      if (cause === undefined || cause === null) break
+      text += `; caused by ${causeText(cause)}`
+    }
+  } catch {
+    // A getter has thrown. The error's own message must still be reported.
+  }
+  return text
+}
+
 module.exports = {
   GROWTH_MAX,
   LENGTH_MAX,
@@ -208,5 +250,7 @@ module.exports = {
   ROOM_WEIGHT,
   TEXT_FACTOR,
   boundedJson,
+  causesText,
   resultProblem,
+  thrownObjectText,
 }

@@ -16,6 +16,7 @@ const { DECIDE, REDUCE, randomOf } = require('./random')
 const { Rejected, reject, unlessRejected } = require('./rejection')
 const { REFUSED, refuseGuards } = require('./script-only')
 const { countsInternal, firstCodeOf, reducedByImmer } = require('./stored-rules')
+const { reportedMessage } = require('./thrown')
 const { Overgrown, boundedCopy, namedCopy } = require('./weight')
 
 const { find, count } = REFUSED
@@ -499,7 +500,7 @@ class Container {
 
   /** @param {string} name @param {unknown} error @returns {Decision} */
   #refused(name, error) {
-    if (!(error instanceof Rejected)) return failed(`${name}: ${thrownText(error)}`, error)
+    if (!(error instanceof Rejected)) return failed(`${name}: ${reportedMessage(error)}`, error)
     const tooLong = (/** @type {number} */ length) =>
       failed(`${name} ${MESSAGES.longRejection(length, LENGTH_MAX)}`, undefined, 'limit')
     const text = error.message

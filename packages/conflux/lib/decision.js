@@ -3,7 +3,7 @@
 
 const { MESSAGE_MAX } = require('../cjs/call-rules')
 const { changeHashText } = require('./changes')
-const { textOf } = require('./error')
+const { frameLines } = require('./thrown')
 
 /** @typedef {{ kind: 'failed', message: string, at: string | null, stack?: string, reason?: 'limit' | 'room_required' }} Failure */
 
@@ -45,9 +45,7 @@ const FOREIGN_FRAMES = [
 
 /** Returns the lines of an error's stack, without those of code that throws on behalf of the container. @param {unknown} error */
 const framesOf = (error) =>
-  textOf(error, 'stack')
-    .split('\n')
-    .filter((line) => /^\s+at /.test(line) && !FOREIGN_FRAMES.some((pattern) => pattern.test(line)))
+  frameLines(error).filter((line) => !FOREIGN_FRAMES.some((pattern) => pattern.test(line)))
 
 /** @param {string} frame */
 const placeIn = (frame) => /\(?((?:file:\/\/)?[^()\s]+:\d+):\d+\)?$/.exec(frame)?.[1]

@@ -3,12 +3,11 @@
 
 const path = require('node:path')
 const { fileURLToPath } = require('node:url')
+const { causesText, thrownObjectText } = require('../cjs/call-rules')
 const { isError, textOf, thrownText } = require('./error')
 
 /** The node shortens both texts further. */
 const TEXT_LENGTH_MAX = 4000
-
-const CAUSES_MAX = 3
 
 /** Matches the name of the error in a report's message. In a container's message, the function's name comes first. */
 const ERROR_NAME = /^(?:[^:\n]+: )??(\w*Error): /
@@ -48,26 +47,36 @@ function reportedFrame(text) {
 }
 
 /**
+ * Returns the lines of an error's stack that are frames.
+ *
  * @param {unknown} error
  */
-function stackOf(error) {
+function frameLines(error) {
   const stack = textOf(error, 'stack')
   const message = textOf(error, 'message')
   // The message may have a user's text, whose lines must not become frames.
   const start = message.includes('\n') ? stack.indexOf(message) : -1
   const rest = start === -1 ? stack : stack.slice(start + message.length)
-  const lines = rest.split('\n').filter((line) => line.startsWith('    at '))
-  return lines.flatMap((line) => reportedFrame(line) ?? []).join('\n')
+  return rest.split('\n').filter((line) => line.startsWith('    at '))
 }
 
 /**
- * @param {any} error
+ * @param {unknown} error
  */
-function messageOf(error) {
-  const texts = [thrownText(error)]
-  for (let cause = error?.cause; isError(cause) && texts.length <= CAUSES_MAX; cause = cause.cause)
-    texts.push(thrownText(cause))
-  return texts.join('; caused by ')
+const stackOf = (error) =>
+  frameLines(error)
+    .flatMap((line) => reportedFrame(line) ?? [])
+    .join('\n')
+
+/**
+ * Returns the message for the report of anything that was thrown, with its causes.
+ *
+ * @param {unknown} error
+ */
+function reportedMessage(error) {
+  const isObject = typeof error === 'object' && error !== null && !Array.isArray(error)
+  if (isObject && !isError(error)) return `threw ${thrownObjectText(error)}, which is not an Error`
+  return thrownText(error) + causesText(error)
 }
 
 /**
@@ -83,7 +92,7 @@ const bounded = (text) => text.slice(0, TEXT_LENGTH_MAX).toWellFormed()
  */
 function describeThrown(error) {
   try {
-    return { message: bounded(messageOf(error)), stack: bounded(stackOf(error)) || null }
+    return { message: bounded(reportedMessage(error)), stack: bounded(stackOf(error)) || null }
   } catch {
     return { message: 'threw a value that cannot be read', stack: null }
   }
@@ -118,4 +127,4 @@ function errorOfReport({ message, stack }) {
   return error
 }
 
-module.exports = { describeThrown, errorOfReport }
+module.exports = { describeThrown, errorOfReport, frameLines, reportedMessage }

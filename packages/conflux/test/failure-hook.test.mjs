@@ -4,6 +4,7 @@ import path from 'node:path'
 import { describe, test } from 'node:test'
 import conflux from 'conflux'
 import { freePort, start } from 'conflux/testing'
+import { placeOf } from '../lib/decision.js'
 import { describeThrown, errorOfReport } from '../lib/thrown.js'
 import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 
@@ -39,6 +40,7 @@ async function nodeWith(t, more, flags = []) {
 }
 
 const errorOf = (promise) => promise.then(assert.fail, (error) => error)
+const messageOf = (thrown) => describeThrown(thrown).message
 
 describe('onFailure', { concurrency: 2 }, () => {
   test('routes, effects and crashes are reported with their stacks', async (t) => {
@@ -162,6 +164,23 @@ test('the lines of a message never become frames', () => {
   assert.match(thrown.stack, /^[^\n]*failure-hook\.test\.mjs:\d+:\d+\)$/)
   const frames = errorOfReport(thrown).stack.split('\n').slice(1)
   assert.equal(frames.length, 1)
+  assert.match(placeOf(new Error('no user\n    at invented (/invented.js:1:1)')), /failure-hook\.test\.mjs/)
+})
+
+test('a report describes thrown objects, and causes of any type', () => {
+  assert.match(
+    messageOf({ message: 'declined', card: '4242' }),
+    /^threw an object with the message "declined",/,
+  )
+  assert.match(messageOf({ code: 402, card: '4242' }), /^threw an object with the keys code, card,/)
+  assert.equal(messageOf(new Error('no', { cause: 'why' })), 'Error: no; caused by why')
+  assert.equal(
+    messageOf(new TypeError('fetch failed', { cause: new AggregateError([new Error('refused')]) })),
+    'TypeError: fetch failed; caused by AggregateError; caused by Error: refused',
+  )
+  const endless = new Error('again')
+  endless.cause = endless
+  assert.equal(messageOf(endless).split('; caused by ').length, 4)
 })
 
 test("a container's report becomes an error with its own name", () => {

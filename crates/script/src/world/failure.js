@@ -60,8 +60,9 @@ const placeOf = (error) =>
 // What a method's throw means.
 function outcomeOfThrown(name, error) {
   if (error instanceof Rejected) return rejection(name, error.message, error.data, true);
-  if (error instanceof Error) return failed(name + ': ' + thrownText(error), placeOf(error));
-  return failed(name + ' threw ' + show(error) + ', which is not an Error. To refuse a call, use reject');
+  if (error instanceof Error) return failed(name + ': ' + thrownText(error) + causesText(error), placeOf(error));
+  const isObject = typeof error === 'object' && error !== null && !isArray(error);
+  return failed(name + ' threw ' + (isObject ? thrownObjectText(error) : show(error)) + ', which is not an Error. To refuse a call, use reject');
 }
 
 // The rejection for an Error that a function has returned.

@@ -14,7 +14,7 @@ pub(crate) const TEXT: &str = concat!(
     include_str!("../exports.js"),
     "return module.exports;\n})({});\n",
     include_str!(concat!(env!("OUT_DIR"), "/json-rules.js")),
-    "const { MESSAGES, MESSAGE_MAX: MESSAGE_LENGTH_MAX, boundedJson, resultProblem } = ((module) => {\n",
+    "const { MESSAGES, MESSAGE_MAX: MESSAGE_LENGTH_MAX, boundedJson, causesText, resultProblem, thrownObjectText } = ((module) => {\n",
     include_str!("../call-rules.js"),
     "return module.exports;\n})({});\n",
     "const scheduling = ((module) => {\n",

@@ -173,6 +173,8 @@ fn methods_reject_by_calling_reject_or_returning_errors() {
         ("() => nothing", "go: ReferenceError: nothing is not defined"),
         ("() => { throw new Error('no') }", "go: Error: no"),
         ("() => { throw new RangeError('r') }", "go: RangeError: r"),
+        ("() => { throw new Error('no', { cause: new URIError('u') }) }", "go: Error: no; caused by URIError: u"),
+        ("() => { throw { message: 'no' } }", "go threw an object with the message \"no\", which is not an Error"),
         ("() => JSON.parse('{')", "go: SyntaxError: "),
         ("() => { throw 'no' }", "go threw \"no\", which is not an Error. To refuse a call, use reject"),
         // The engine also throws `null` when it runs out of memory.
