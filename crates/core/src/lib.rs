@@ -193,4 +193,6 @@ pub use state::rows::RoomError;
 pub use state::session::{Corrupt, Found, Session, Sessions};
 pub use state::snapshot::{Origins, RestoreError};
 pub use state::store::{Applied, Changes, Code, Committed, Halt, Store};
+#[doc(hidden)]
+pub use value::payload::CallName;
 pub use value::payload::{Payload, PayloadError};

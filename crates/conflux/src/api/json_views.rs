@@ -133,7 +133,7 @@ impl<C: Container> StateViews<C> {
             Err(_) => Outcome::Failed,
         };
         let function = FunctionName::in_room(&*self.rooms.all.container, room, name);
-        self.runs.lock().add(function_type, function, outcome, took);
+        self.runs.lock().add(function_type, function, outcome, took, 1);
     }
 
     /// Returns the name under which a view is listed among the busiest. Several kinds may have a view of the same name.

@@ -70,15 +70,16 @@ pub struct RunCounts {
 }
 
 impl RunCounts {
-    fn add_run(&mut self, outcome: Outcome, took: Duration) {
+    fn add_runs(&mut self, outcome: Outcome, took: Duration, count: u32) {
+        self.time = self.time.saturating_add(took.saturating_mul(count));
+        let count = u64::from(count);
         match outcome {
-            Outcome::Done => self.done += 1,
-            Outcome::Rejected => self.rejected += 1,
-            Outcome::Failed => self.failed += 1,
+            Outcome::Done => self.done += count,
+            Outcome::Rejected => self.rejected += count,
+            Outcome::Failed => self.failed += count,
         }
-        self.time = self.time.saturating_add(took);
         let took_us = took.as_micros();
-        self.buckets[TIME_BOUNDS_US.partition_point(|bound| u128::from(*bound) < took_us)] += 1;
+        self.buckets[TIME_BOUNDS_US.partition_point(|bound| u128::from(*bound) < took_us)] += count;
     }
 
     fn add(&mut self, other: &RunCounts) {
@@ -173,16 +174,17 @@ impl Series {
 pub(crate) struct RunTable(Vec<Series>);
 
 impl RunTable {
-    /// Counts a run of a function that the application declares.
+    /// Counts runs of a function that the application declares. Each of them `took` the same time.
     pub(crate) fn add(
         &mut self,
         function_type: FunctionType,
         name: FunctionName<'_>,
         outcome: Outcome,
         took: Duration,
+        count: u32,
     ) {
         let position = self.find(function_type, name).unwrap_or_else(|_| self.begin_series(function_type, name));
-        self.0[position].runs.add_run(outcome, took);
+        self.0[position].runs.add_runs(outcome, took, count);
     }
 
     fn find(&self, function_type: FunctionType, name: FunctionName<'_>) -> Result<usize, usize> {
@@ -208,7 +210,7 @@ pub struct FunctionRuns(Arc<Mutex<RunTable>>);
 impl FunctionRuns {
     /// Counts a run. The application must have declared `function`: a name that a user has chosen would use up a series.
     pub fn record(&self, function_type: FunctionType, function: &str, outcome: Outcome, took: Duration) {
-        self.lock().add(function_type, FunctionName { kind: None, name: function }, outcome, took);
+        self.lock().add(function_type, FunctionName { kind: None, name: function }, outcome, took, 1);
     }
 
     /// Locks the table, so that several runs can be counted at once.
@@ -249,12 +251,10 @@ mod tests {
     fn the_runs_of_members_add_up() {
         let [one, other] = [FunctionRuns::default(), FunctionRuns::default()];
         let name = FunctionName { kind: Some("shop"), name: "buy" };
-        for _ in 0..98 {
-            one.lock().add(FunctionType::Mutation, name, Outcome::Done, MS);
-        }
-        one.lock().add(FunctionType::Timer, name, Outcome::Done, MS);
-        other.lock().add(FunctionType::Mutation, name, Outcome::Rejected, MS);
-        other.lock().add(FunctionType::Mutation, name, Outcome::Failed, 60_000 * MS);
+        one.lock().add(FunctionType::Mutation, name, Outcome::Done, MS, 98);
+        one.lock().add(FunctionType::Timer, name, Outcome::Done, MS, 1);
+        other.lock().add(FunctionType::Mutation, name, Outcome::Rejected, MS, 1);
+        other.lock().add(FunctionType::Mutation, name, Outcome::Failed, 60_000 * MS, 1);
 
         let list = FunctionList::sum([one.read(), other.read()].concat(), Vec::new());
         assert_eq!(Vec::from_iter(list.functions.iter().map(|it| &*it.function)), ["shop.buy", "shop.buy"]);

@@ -241,7 +241,7 @@ impl<C: Container> PendingWork<C> {
         if let Some(wake) = wake.filter(|_| schedule.timers.is_empty()) {
             let remaining = wake.remaining(self.now.time_ms, self.now.elapsed);
             let time_ms = wake.time_ms().or(Some(self.now.time_ms.saturating_add(remaining.as_millis() as u64)));
-            items.push(PendingItem { mutation: wake.method.call_name(), time_ms, ..blank.clone() });
+            items.push(PendingItem { mutation: wake.method.call_name().map(String::from), time_ms, ..blank.clone() });
         }
         if schedule.effects.is_empty() {
             items.extend(effects.into_iter().map(|effect| PendingItem {

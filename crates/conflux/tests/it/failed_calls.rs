@@ -100,3 +100,16 @@ async fn rejections_and_internal_methods_are_recorded_but_not_reported() {
     assert!(logged.iter().all(|call| call.args.is_none() && call.claims.is_none() && call.failure_id.is_none()));
     close(&nodes).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_call_of_a_large_batch_is_counted() {
+    let nodes = open(&["a"]).await;
+    let methods = (0..300).map(|nth| if nth % 100 == 50 { Method::Refuse } else { Method::Internal });
+    for started in Vec::from_iter(methods.map(|method| nodes[0].perform(method).start())) {
+        let _ = started.await;
+    }
+    let functions = nodes[0].metrics().functions;
+    let counts = Vec::from_iter(functions.iter().map(|it| (it.function.as_str(), it.runs.done, it.runs.rejected)));
+    assert_eq!(counts, [("internal", 297, 0), ("refuse", 0, 3)]);
+    close(&nodes).await;
+}

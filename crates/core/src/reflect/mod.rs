@@ -13,3 +13,4 @@ pub mod call;
 pub(crate) mod sample;
 pub mod shape;
 pub(crate) mod shape_probe;
+pub(crate) mod variant;

@@ -12,7 +12,7 @@ use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
 use crate::value::hashing::HashingWriter;
 use crate::value::message_pack::{check_nesting, measure};
-use crate::value::payload::{Payload, decode_foreign, encode_foreign};
+use crate::value::payload::{CallName, Payload, decode_foreign, encode_foreign};
 use crate::value::stack::deep;
 
 /// A method or an action of any kind of room, in the encoding of the log. See [`Kinds`](crate::Kinds).
@@ -111,10 +111,10 @@ impl Payload for Encoded {
         Encoded::new(&json)
     }
 
-    fn call_name(&self) -> Option<String> {
+    fn call_name(&self) -> Option<CallName> {
         // A variant is its name, or a map with that one key.
         let name = rmpv::decode::read_value_ref(&mut self.0.strip_prefix(&[0x81]).unwrap_or(&self.0)).ok()?;
-        if let rmpv::ValueRef::String(name) = name { name.into_string() } else { None }
+        if let rmpv::ValueRef::String(name) = name { name.as_str().map(CallName::new) } else { None }
     }
 
     fn to_call(&self) -> Result<(String, Vec<Value>), PayloadError> {

@@ -13,7 +13,7 @@ use crate::base::room::RoomName;
 use crate::base::transition::Transition;
 use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
-use crate::value::payload::Payload;
+use crate::value::payload::{CallName, Payload};
 
 /// A method or action of one room. See [`Rooms`](crate::Rooms).
 #[derive(Clone, PartialEq, Eq)]
@@ -185,7 +185,7 @@ impl<T: Payload> Payload for InRoom<T> {
         Some(InRoom::of(self.room.clone(), Some(value)))
     }
 
-    fn call_name(&self) -> Option<String> {
+    fn call_name(&self) -> Option<CallName> {
         self.value.as_ref()?.call_name()
     }
 

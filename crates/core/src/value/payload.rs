@@ -19,6 +19,7 @@ use crate::reflect::call::{self, CallError};
 use crate::reflect::sample;
 use crate::reflect::shape::Shape;
 use crate::reflect::shape_probe;
+use crate::reflect::variant::variant_of;
 use crate::value::depth::Extent;
 use crate::value::hashing::{HashingReader, HashingWriter};
 use crate::value::message_pack::{STATE_NESTING_MAX, check_nesting, measure};
@@ -28,6 +29,10 @@ use crate::value::stack::{self, deep};
 /// The depth limit for `rmp_serde`. Its limit does not count enums, so it is set just above our own check, which
 /// rejects first. An empty array may be one level deeper.
 const DEPTH_MAX: usize = STATE_NESTING_MAX + 2;
+
+/// The name of a method. The leader names every call, so a name is usually made without an allocation.
+#[doc(hidden)]
+pub type CallName = smol_str::SmolStr;
 
 /// Decodes a value from an external source, catching panics in the user's `Deserialize`.
 ///
@@ -225,7 +230,7 @@ pub trait Payload: Sized + Send + Sync + 'static {
 
     /// Returns the name of a method without serializing its arguments. The result need not be a known name.
     #[doc(hidden)]
-    fn call_name(&self) -> Option<String> {
+    fn call_name(&self) -> Option<CallName> {
         None
     }
 
@@ -356,11 +361,8 @@ where
         call::variants::<T>()
     }
 
-    fn call_name(&self) -> Option<String> {
-        // The JSON of a variant begins with its name. Writing stops when the buffer is full.
-        let mut start = [0; 64];
-        let _ = serde_json::to_writer(&mut start[..], self);
-        str::from_utf8(start.split(|byte| *byte == b'"').nth(1)?).ok().map(str::to_owned)
+    fn call_name(&self) -> Option<CallName> {
+        variant_of(self).map(CallName::new_static)
     }
 
     fn extent(&self, levels_max: usize) -> Option<(usize, usize)> {

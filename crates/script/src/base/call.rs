@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use conflux_core::room_access::REMOVAL;
 use conflux_core::sleep::Transition;
-use conflux_core::{CallError, Digest, Payload, PayloadError, Requester, RoomName, parts};
+use conflux_core::{CallError, CallName, Digest, Payload, PayloadError, Requester, RoomName, parts};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -176,8 +176,8 @@ impl Payload for Method {
         Ok(Digest::of_bytes(&bytes))
     }
 
-    fn call_name(&self) -> Option<String> {
-        Some(self.name.to_string())
+    fn call_name(&self) -> Option<CallName> {
+        Some(self.name.clone().into())
     }
 
     fn to_call(&self) -> Result<(String, Vec<Value>), PayloadError> {
@@ -456,8 +456,8 @@ impl Payload for Action {
     }
 
     /// Returns the name of the mutation that was called.
-    fn call_name(&self) -> Option<String> {
-        conflux_core::plain_json::from_str(self.mutation()?.name).ok()
+    fn call_name(&self) -> Option<CallName> {
+        conflux_core::plain_json::from_str::<String>(self.mutation()?.name).ok().map(CallName::from)
     }
 
     fn from_call(name: &str, _: Vec<Value>) -> Result<Self, CallError> {

@@ -356,7 +356,10 @@ impl LeakCheck<'_> {
 
     /// Returns the name of a call's method, after its kind of room if the container has kinds.
     fn label(&self, method: &AnyMethod) -> String {
-        let name = name_and_arguments(self.container, method).0.or_else(|| method.call_name()).unwrap_or_default();
+        let name = name_and_arguments(self.container, method)
+            .0
+            .or_else(|| method.call_name().map(String::from))
+            .unwrap_or_default();
         self.label_in(room_of(self.container, method).as_ref(), &name)
     }
 

@@ -6,8 +6,8 @@ use conflux_core::fork::UserCalls;
 use conflux_core::ids::{PageCall, PageSeries};
 use conflux_core::reach::Trial;
 use conflux_core::{
-    CallNumber, CallSource, Caller, Container, Digest, FirstTries, Payload, Refusal, Request, RoomName, SessionId,
-    SessionKey, Store, UserCall, panics,
+    CallName, CallNumber, CallSource, Caller, Container, Digest, FirstTries, Payload, Refusal, Request, RoomName,
+    SessionId, SessionKey, Store, UserCall, panics,
 };
 use tokio::time::Instant;
 
@@ -43,7 +43,7 @@ pub(super) fn payer_of(user: &UserCall) -> Option<Payer> {
 }
 
 /// Returns the name of the method that a call runs.
-pub(super) fn name_of(method: &impl Payload) -> Option<String> {
+pub(super) fn name_of(method: &impl Payload) -> Option<CallName> {
     panics::caught("naming it", || method.call_name()).ok().flatten()
 }
 

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use conflux_core::mutation::PATCH_LENGTH_MAX;
-use conflux_core::{Batch, Container, Payload, Record, Verdict};
+use conflux_core::{Batch, CallName, Container, Payload, Record, Verdict};
 
 /// A longer patch is reported.
 const LARGE_LENGTH: usize = PATCH_LENGTH_MAX / 4;
@@ -13,7 +13,7 @@ const LARGE_LENGTH: usize = PATCH_LENGTH_MAX / 4;
 pub(crate) struct PatchSizes(Mutex<Option<LargePatch>>);
 
 struct LargePatch {
-    mutation: Option<String>,
+    mutation: Option<CallName>,
     length: usize,
 }
 

@@ -1,6 +1,5 @@
 //! Counts the calls of a batch as runs of the functions that the container declares.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use conflux_core::addressing::kinds;
@@ -8,7 +7,7 @@ use conflux_core::conversion::has_mutations;
 use conflux_core::failure_notes::FailureNote;
 use conflux_core::mutation::{RESCHEDULE, STEP};
 use conflux_core::sleep::Tried;
-use conflux_core::{Container, Payload, Record, RoomName, Verdict, room_kind};
+use conflux_core::{CallName, Container, Payload, Record, RoomName, Verdict, room_kind};
 
 use crate::base::failures::FunctionType;
 use crate::base::function_runs::{FunctionName, OTHER, Outcome};
@@ -34,7 +33,13 @@ impl<C: Container> Term<C> {
         // A call may have run twice, and its last note describes the run that stands.
         let notes = BTreeMap::from_iter(decided.notes.iter().map(|note| (note.nth, note)));
         let mut table = leadership.proposer.node.activity.runs.lock();
-        for (nth, timed) in calls.iter().enumerate() {
+        // The calls of a batch that is not timed have no room and share one time. They are so cheap that counting each would show.
+        let is_timed = self.call_timer.is_timing();
+        let mut next = 0;
+        for alike in calls.chunk_by(|one, other| !is_timed && one.has_succeeded_like(other)) {
+            let nth = next;
+            next += alike.len();
+            let timed = &alike[0];
             let call = timed.call;
             let Record::Call { verdict, .. } = &batch.records[timed.position] else { continue };
             if self.has_failed_unrun(call, verdict) {
@@ -48,7 +53,7 @@ impl<C: Container> Term<C> {
                 continue;
             };
             let function_type = own_calls.get(nth).map_or(FunctionType::Mutation, |own| own.job.function_type());
-            table.add(function_type, function, outcome, timed.time_of_last_run());
+            table.add(function_type, function, outcome, timed.time_of_last_run(), alike.len() as u32);
         }
     }
 
@@ -82,24 +87,24 @@ impl<C: Container> Term<C> {
 
 /// Returns the name and the outcome of the function that a call has run. A built-in call, whose name is in parentheses, runs
 /// the mutation that its action or its `note` names, if any.
-fn run_of<'a, C: Container>(
-    call: &'a NamedCall,
+fn run_of<C: Container>(
+    call: &NamedCall,
     verdict: &Verdict<C>,
-    note: Option<&'a FailureNote>,
-) -> Option<(Cow<'a, str>, Outcome)> {
+    note: Option<&FailureNote>,
+) -> Option<(CallName, Outcome)> {
     let outcome = match verdict {
         Verdict::Rejected(_) => Outcome::Rejected,
         Verdict::Failed(_) => Outcome::Failed,
         _ => Outcome::Done,
     };
-    let called = call.method.as_deref().unwrap_or_default();
+    let called = call.method.clone().unwrap_or_default();
     if !called.starts_with('(') {
-        return Some((called.into(), outcome));
+        return Some((called, outcome));
     }
     if let Verdict::Action(action) = verdict {
         let name = action.call_name()?;
-        if name != RESCHEDULE {
-            return Some((name.into(), Outcome::Done));
+        if name.as_str() != RESCHEDULE {
+            return Some((name, Outcome::Done));
         }
     }
     let note = note?;

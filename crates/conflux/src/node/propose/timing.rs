@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use conflux_core::laps::{self, Lap};
 use conflux_core::mutation::{FINISH, OUTCOME, RESCHEDULE, STEP, TIMER};
-use conflux_core::{Batch, Container, Payload, Record, Request, Requester, RoomName, UserCall, Verdict, panics};
+use conflux_core::{
+    Batch, CallName, Container, Payload, Record, Request, Requester, RoomName, UserCall, Verdict, panics,
+};
 use tokio::time::Instant;
 
 use crate::base::activity::{Activity, CallNotes};
@@ -110,7 +112,7 @@ pub(super) struct BatchTimes {
 pub(super) struct NamedCall {
     pub(super) key: CallKey,
     pub(super) room: Option<RoomName>,
-    pub(super) method: Option<String>,
+    pub(super) method: Option<CallName>,
 }
 
 /// A call with the time that it has cost.
@@ -143,6 +145,11 @@ impl TimedCall<'_> {
         {
             scheduler.charge_waste(payer, || use_of(user, self.call.method.as_deref()), self.wasted(stalled), now);
         }
+    }
+
+    /// Returns whether both calls have succeeded with the same method.
+    pub(super) fn has_succeeded_like(&self, other: &TimedCall<'_>) -> bool {
+        !self.is_waste && !other.is_waste && self.call.method == other.call.method
     }
 
     /// Returns the time without that of a trial.
@@ -287,7 +294,7 @@ impl CallTimer {
     pub(super) fn report(&self, calls: &[TimedCall<'_>], rooms: &BTreeMap<&RoomName, RoomSum>, usage: &Usage) {
         usage.record(Instant::now(), |period| {
             for timed in calls {
-                if let Some(method) = timed.call.method.as_ref().filter(|method| self.methods.contains(*method)) {
+                if let Some(method) = timed.call.method.as_deref().filter(|method| self.methods.contains(*method)) {
                     period.methods.add(method, timed.time * self.weight);
                 }
             }

@@ -6,7 +6,7 @@ use std::fmt::{self, Debug, Display};
 use std::io::Write;
 use std::sync::Arc;
 
-use conflux::{CallError, Container, Digest, Payload, PayloadError, Shape};
+use conflux::{CallError, CallName, Container, Digest, Payload, PayloadError, Shape};
 use serde_json::Value;
 
 /// The functions of a container's types that [`Payload`] calls without a value.
@@ -68,7 +68,7 @@ trait AnyPayload: Any + Send + Sync {
     fn write_value(&self, output: &mut dyn Write) -> Result<Digest, PayloadError>;
     fn value_json(&self) -> Result<Value, PayloadError>;
     fn value_digest(&self) -> Result<Digest, PayloadError>;
-    fn value_call_name(&self) -> Option<String>;
+    fn value_call_name(&self) -> Option<CallName>;
 }
 
 impl<T: Payload> AnyPayload for T {
@@ -88,7 +88,7 @@ impl<T: Payload> AnyPayload for T {
         self.digest()
     }
 
-    fn value_call_name(&self) -> Option<String> {
+    fn value_call_name(&self) -> Option<CallName> {
         self.call_name()
     }
 }
@@ -234,7 +234,7 @@ macro_rules! forward_payload {
                 (Types::selected().$entry.shape)()
             }
 
-            fn call_name(&self) -> Option<String> {
+            fn call_name(&self) -> Option<CallName> {
                 (*self.0).value_call_name()
             }
 
