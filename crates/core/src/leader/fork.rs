@@ -34,7 +34,7 @@ use crate::reflect::call::CallError;
 use crate::state::request_ids::{IdOwner, is_same_call};
 use crate::state::session::{Found, Session};
 use crate::state::store::{Halt, Store};
-use crate::value::payload::Payload;
+use crate::value::payload::{CallName, Payload};
 use crate::value::stack::deep;
 
 /// A request from a node to the leader.
@@ -135,6 +135,8 @@ pub struct Ran {
     pub seed: MethodSeed,
     /// The other rooms that it has reached.
     pub reached: Vec<RoomName>,
+    /// The name of its action, which for a timer or a step is that of the mutation.
+    pub action_name: Option<CallName>,
     /// The rooms that its action changes.
     pub changed: Vec<RoomName>,
     /// Those of them that it has made smaller, if it is the step of a job.
@@ -442,7 +444,12 @@ impl<C: Container> Fork<C> {
                 (Some(rooms), Verdict::Action(action)) => changed_rooms(rooms, action).cloned().collect(),
                 _ => Vec::new(),
             };
+            let action_name = match verdict {
+                Verdict::Action(action) => panics::caught("naming it", || action.call_name()).ok().flatten(),
+                _ => None,
+            };
             Ran {
+                action_name,
                 call: (*session, *number),
                 seed: MethodSeed::of(seed, nth),
                 reached: Vec::new(),

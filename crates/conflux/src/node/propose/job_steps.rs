@@ -258,6 +258,7 @@ impl<C: Container> Term<C> {
             };
             match refusal {
                 Some(refusal) if !stride.refusals.contains_key(&position) => {
+                    self.report_objection(leadership, &OwnCallJob::Step, Some(&stride.room), None, step);
                     stride.refusals.insert(position, refusal);
                 }
                 // Each step continues from the one before it, so the later ones wait, too.

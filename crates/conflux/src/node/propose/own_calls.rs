@@ -10,6 +10,7 @@ use conflux_core::{
     UserCall,
 };
 
+use crate::node::propose::intake::name_of;
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::plan::{Now, OwnCallJob, PauseCause};
 use crate::node::propose::planner::{Admission, OwnCall, Room};
@@ -237,6 +238,15 @@ impl<C: Container> Term<C> {
             if matches!(call.job, OwnCallJob::FollowingTimer) && !discarded.is_empty() {
                 self.planner.rest_followers(&call.room);
                 continue;
+            }
+            if let Some(reviewed) = reviewed {
+                self.report_objection(
+                    leadership,
+                    &call.job,
+                    call.room.as_ref(),
+                    name_of(&call.method).as_deref(),
+                    reviewed,
+                );
             }
             // A refused timer of a mutation must not hold up the room's other timers.
             if let Some(Reviewed { objection: Some(Objection::Fails(failure) | Objection::Full(failure)), .. }) =

@@ -6,15 +6,17 @@ use std::sync::Arc;
 use conflux_core::failure_notes::FailureNote;
 use conflux_core::mutation::RESCHEDULE;
 use conflux_core::sleep::Tried;
-use conflux_core::{Container, Failure, Payload, Record, Requester, Verdict, audit, reason};
+use conflux_core::{Container, Failure, Payload, Record, Requester, RoomName, Verdict, audit, reason};
 
 use crate::base::failures::{FunctionType, NewFailure};
-use crate::base::function_runs::FunctionName;
+use crate::base::function_runs::{FunctionName, OTHER};
 use crate::calls::failure_id::{failure_id, is_reported};
 use crate::node::propose::leadership::{DecidedBatch, Leadership};
+use crate::node::propose::plan::OwnCallJob;
 use crate::node::propose::planner::OwnCall;
 use crate::node::propose::term::Term;
 use crate::node::propose::timing::has_run;
+use crate::node::propose::trials::{Objection, Reviewed};
 
 impl<C: Container> Term<C> {
     /// Gives each rejected or failed call of a run that stands an audit record, and reports each failure. `own_calls` are the
@@ -53,7 +55,6 @@ impl<C: Container> Term<C> {
             }
             let name = note.and_then(|note| note.function.as_deref()).unwrap_or(name);
             let room = note.and_then(|note| note.room.as_ref()).or(call.room.as_ref());
-            let only_frame = || failure.at.as_ref().map(|at| format!("<anonymous> ({at})"));
             leadership.proposer.node.activity.failures.report(NewFailure {
                 id: Some(failure_id(session.id(), *number, chosen.as_ref().map(|chosen| &*chosen.id))),
                 function_type: own_call.map_or(FunctionType::Mutation, |call| call.job.function_type()),
@@ -61,9 +62,39 @@ impl<C: Container> Term<C> {
                 room: room.map(ToString::to_string),
                 caller: requester.caller().map(|caller| caller.id().to_owned()),
                 message: reason::shown(failure).message,
-                stack: note.and_then(|note| note.stack.clone()).or_else(only_frame),
+                stack: note.and_then(|note| note.stack.clone()).or_else(|| failure.at.clone()),
             });
         }
+    }
+
+    /// Reports one of the leader's own calls in `room`, if its review has failed it. No record shows that failure, because the
+    /// run was discarded. `called` is the name of the call's method, unless that is the step of a job.
+    pub(super) fn report_objection(
+        &self,
+        leadership: &Leadership<'_, C>,
+        job: &OwnCallJob,
+        room: Option<&RoomName>,
+        called: Option<&str>,
+        reviewed: &Reviewed,
+    ) {
+        let Some(Objection::Fails(message) | Objection::Full(message)) = &reviewed.objection else { return };
+        let container = &**leadership.store().container();
+        // A built-in call, whose name is in parentheses, runs the mutation that its action names.
+        let name =
+            called.filter(|name| !name.starts_with('(')).or(reviewed.ran.action_name.as_deref()).unwrap_or(OTHER);
+        let visited = if matches!(job, OwnCallJob::Step) { reviewed.ran.reached.as_slice() } else { &[] };
+        let mut rooms = visited.iter().map(Some).chain([room]);
+        let declared = rooms.find_map(|room| Some((room, self.declared_function(container, room, name)?)));
+        let (room, function) = declared.unwrap_or_else(|| (room, FunctionName::in_room(container, room, OTHER)));
+        leadership.proposer.node.activity.failures.report(NewFailure {
+            id: None,
+            function_type: job.function_type(),
+            function: function.to_string(),
+            room: room.map(ToString::to_string),
+            caller: None,
+            message: message.clone(),
+            stack: None,
+        });
     }
 }
 

@@ -65,7 +65,7 @@ impl<C: Container> Term<C> {
 
     /// Returns the function `name` of a room, unless the room's kind lacks it. Methods in Rust that are not an enum have no names,
     /// and count together.
-    fn declared_function<'a>(
+    pub(super) fn declared_function<'a>(
         &self,
         container: &'a C,
         room: Option<&RoomName>,
