@@ -23,6 +23,7 @@ use crate::archive::restore_point::RestorePoint;
 use crate::archive::room_export::RoomExport;
 use crate::base::test_clock::{Idle, Settled};
 use crate::calls::cluster_time::ClusterTime;
+use crate::calls::failure_id::{failure_id, of_request_id};
 use crate::calls::outcome::{Performed, answer};
 use crate::node::clocks::TimeReset;
 use crate::node::core::Core;
@@ -203,7 +204,7 @@ impl<C: Container> Node<C> {
         if let RequestId::Call(session, number) = id
             && let Some(outcome) = self.handle.instance.calls.late(session, *number)
         {
-            return Ok(PastOutcome::Decided(answer(outcome, || id.clone())));
+            return Ok(PastOutcome::Decided(answer(outcome, || id.clone(), || failure_id(session, *number, None))));
         }
         self.core().reader.read_barrier(self.deadline()).await?;
         let store = self.handle.instance.local.store();
@@ -211,9 +212,13 @@ impl<C: Container> Node<C> {
             RequestId::Call(session, number) => store.sessions().find(session, *number),
             RequestId::Chosen(text) => store.sessions().find_chosen(text).map_or(Found::Undecided, Found::Decided),
         };
+        let id_of_failure = || match id {
+            RequestId::Call(session, number) => failure_id(session, *number, None),
+            RequestId::Chosen(text) => of_request_id(&store.sessions().stored_chosen(text)),
+        };
         Ok(match found {
             Found::Decided(outcome) if outcome.is_forgotten() => PastOutcome::Forgotten,
-            Found::Decided(outcome) => PastOutcome::Decided(answer(outcome, || id.clone())),
+            Found::Decided(outcome) => PastOutcome::Decided(answer(outcome, || id.clone(), id_of_failure)),
             Found::Undecided => PastOutcome::Undecided,
             Found::Forgotten => PastOutcome::Forgotten,
         })

@@ -319,7 +319,8 @@ impl<C: Container> CallQueue<C> {
             && let Some(pending) = window.call(number)
         {
             let id = request_id(session, number, pending.chosen.as_deref());
-            pending.answer_caller(&mut answers, crate::calls::outcome::answer(outcome, || id));
+            let id_of_failure = || crate::calls::failure_id::failure_id(session, number, None);
+            pending.answer_caller(&mut answers, crate::calls::outcome::answer(outcome, || id, id_of_failure));
             window.answers = answers;
         }
     }

@@ -9,9 +9,14 @@ use crate::base::failures::FailureId;
 /// form includes the owner, so two users who choose the same request id get different ids.
 pub(crate) fn failure_id(session: &SessionId, number: CallNumber, request_id: Option<&str>) -> FailureId {
     match request_id {
-        Some(request_id) => FailureId::of_bytes(request_id.as_bytes()),
+        Some(request_id) => of_request_id(request_id),
         None => FailureId::of_bytes(format!("{session}/{}", number.0).as_bytes()),
     }
+}
+
+/// Like [`failure_id`], for a call that is known to have a request id.
+pub(crate) fn of_request_id(request_id: &str) -> FailureId {
+    FailureId::of_bytes(request_id.as_bytes())
 }
 
 /// Returns whether a caller's failure has an id and a report.

@@ -8,6 +8,7 @@ use conflux_core::{
 };
 
 use crate::base::failures::FailureId;
+use crate::calls::failure_id::is_reported;
 use crate::skip_reason::SkipReason;
 
 /// A method call that succeeded: it is committed, durable, and visible on this node.
@@ -45,7 +46,7 @@ pub enum PerformError<R: fmt::Debug + fmt::Display> {
         /// The index of the state that the method ran on.
         index: Index,
         /// The id of the leader's [report](crate::failures). It is `None` for a call that names no method which its caller may
-        /// call, and in the result of [`Node::outcome`](crate::Node::outcome).
+        /// call.
         id: Option<FailureId>,
     },
     /// The call did not take effect and never will.
@@ -176,13 +177,20 @@ pub(super) fn request_id(session: &SessionId, number: CallNumber, chosen: Option
 }
 
 /// Converts an outcome from the log into the result that the caller gets.
-pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce() -> RequestId) -> Performed<C> {
+pub(crate) fn answer<C: Container>(
+    outcome: Outcome<C>,
+    request_id: impl FnOnce() -> RequestId,
+    failure_id: impl FnOnce() -> FailureId,
+) -> Performed<C> {
     match outcome {
         outcome if outcome.is_forgotten() => Err(PerformError::Unknown { request_id: request_id() }),
         Outcome::Committed { index, action } => Ok(Done { index, action: Some(action) }),
         Outcome::Nothing { index } => Ok(Done { index, action: None }),
         Outcome::Rejected { index, rejection } => Err(PerformError::Rejected { rejection, index }),
-        Outcome::Failed { index, failure } => Err(PerformError::Failed { failure, index, id: None }),
+        Outcome::Failed { index, failure } => {
+            let id = is_reported(&failure).then(failure_id);
+            Err(PerformError::Failed { failure, index, id })
+        }
         Outcome::Void => Err(PerformError::NeverProposed {
             reason: "it was abandoned, or the leader could not take it: see `conflux status`".into(),
         }),

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tracing::Span;
 
 use crate::calls::cluster_time::ClusterTime;
-use crate::calls::failure_id::{failure_id, is_reported};
+use crate::calls::failure_id::failure_id;
 use crate::calls::held::{Group, HeldCalls, Turn};
 use crate::calls::outcome::{
     Answers, CallAnswer, NotRun, Numbers, PerformError, Performed, Prediction, answer, request_id,
@@ -354,7 +354,7 @@ impl<C: Container> Window<C> {
             }
             return None;
         };
-        let mut call_answer = match (outcome, &pending.chosen) {
+        let call_answer = match (outcome, &pending.chosen) {
             (outcome, _) if outcome.is_forgotten() && !self.is_reconciling => Err(NotRun::Forgotten(None)),
             // The caller is still waiting, so the void came from the leader and this try had no effect. The result of
             // any earlier try is known, unless the id may have been forgotten.
@@ -366,14 +366,14 @@ impl<C: Container> Window<C> {
                 }
             },
             (Outcome::Void, None) if let Some(skip) = skip => Err(NotRun::Skipped(skip)),
-            (outcome, chosen) => Ok(answer(outcome, || request_id(&self.session, number, chosen.as_deref()))),
+            (outcome, chosen) => {
+                let id_of_failure = || {
+                    let stored = chosen.as_ref().map(|chosen| stored_request_id(&chosen.id, pending.user.as_deref()));
+                    failure_id(&self.session, number, stored.as_deref())
+                };
+                Ok(answer(outcome, || request_id(&self.session, number, chosen.as_deref()), id_of_failure))
+            }
         };
-        if let Ok(Err(PerformError::Failed { failure, id, .. })) = &mut call_answer
-            && is_reported(failure)
-        {
-            let stored = pending.chosen.as_ref().map(|chosen| stored_request_id(&chosen.id, pending.user.as_deref()));
-            *id = Some(failure_id(&self.session, number, stored.as_deref()));
-        }
         trace::answered(pending.span, self.answers.count::<C>(&call_answer));
         Some((sender, call_answer))
     }

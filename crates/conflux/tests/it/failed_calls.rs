@@ -2,7 +2,10 @@
 
 use conflux::failures::{FailureId, FailureQuery, FailureReport, FunctionType};
 use conflux::timeline::LogQuery;
-use conflux::{Caller, Container, Context, JsonNode, MemoryChannel, Node, PerformError, Performed, Reject, Users};
+use conflux::{
+    Caller, Container, Context, JsonNode, MemoryChannel, Node, PastOutcome, PerformError, Performed, Reject, RequestId,
+    Users,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{close, leading, open_each, serving};
@@ -72,6 +75,11 @@ async fn a_forwarded_call_has_one_id_on_all_nodes() {
         let call = || follower.perform(Method::Crash).caller(Caller::new(name).unwrap());
         let id = id_of(call().request_id("order").await);
         assert_eq!(id_of(call().request_id("order").await), id, "a retry gets the same id");
+        if failed.is_empty() {
+            let past = leader.outcome(&RequestId::parse("order")).await;
+            let Ok(PastOutcome::Decided(performed)) = past else { panic!("the call is remembered") };
+            assert_eq!(id_of(performed), id, "its outcome has the same id");
+        }
         failed.push((id, Some(name.to_owned())));
     }
     assert_ne!(failed[0].0, failed[1].0, "each user has its own request ids");

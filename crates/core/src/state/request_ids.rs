@@ -260,13 +260,27 @@ impl<C: Container> ChosenIds<C> {
     /// Like [`find`](Self::find), but without an operator's call it finds that of another owner. If several have used the id,
     /// the outcome counts as forgotten.
     pub(crate) fn find_of_any_owner(&self, id: &str) -> Option<Outcome<C>> {
-        let start = format!("{id}{OWNER_MARK}");
-        let owned = self.entries.texts.range::<str, _>((Included(&*start), Unbounded));
-        let owned = owned.map_while(|(stored, entry)| Some((stored.strip_prefix(&start)?, entry)));
-        let mut owned = owned.filter(|(owner, _)| !owner.contains(OWNER_MARK)).map(|(_, entry)| entry.outcome.clone());
+        let mut owned = self.owned(id).into_iter().map(|(_, entry)| entry.outcome.clone());
         let first = self.find(id).map(|(_, outcome)| outcome);
         first
             .or_else(|| owned.next().map(|outcome| if owned.next().is_some() { Outcome::forgotten() } else { outcome }))
+    }
+
+    /// Returns the stored form of the id whose call [`find_of_any_owner`](Self::find_of_any_owner) finds.
+    pub(crate) fn stored_of_any_owner(&self, id: &str) -> String {
+        match self.owned(id).first() {
+            Some((stored, _)) if self.find(id).is_none() => (*stored).to_owned(),
+            _ => id.to_owned(),
+        }
+    }
+
+    /// Returns the stored form and the entry of `id` for the first two owners who have used it.
+    fn owned(&self, id: &str) -> Vec<(&str, &RequestIdEntry<C>)> {
+        let start = format!("{id}{OWNER_MARK}");
+        let later = self.entries.texts.range::<str, _>((Included(&*start), Unbounded));
+        let with_start =
+            later.map(|(stored, entry)| (&**stored, entry)).take_while(|(stored, _)| stored.starts_with(&start));
+        with_start.filter(|(stored, _)| !stored[start.len()..].contains(OWNER_MARK)).take(2).collect()
     }
 
     /// Returns whether an id was stored before ids had owners.

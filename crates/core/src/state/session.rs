@@ -240,6 +240,13 @@ impl<C: Container> Sessions<C> {
         self.chosen.find_of_any_owner(id)
     }
 
+    /// Returns the request id of the call that [`find_chosen`](Self::find_chosen) finds, as the log has it, with its owner.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored_chosen(&self, id: &str) -> String {
+        self.chosen.stored_of_any_owner(id)
+    }
+
     /// Returns the number of the last decided call from the browser tab or the outbox `page`, if the cluster still remembers one.
     #[doc(hidden)]
     #[must_use]

@@ -100,7 +100,13 @@ fn outcome_value(key: &str, of: &str, mut outcome: JsonOutcome) -> Value {
             }
             value
         }
-        JsonOutcome::Failed(failure, _) => json!({key: of, "failed": failure.message, "at": failure.at}),
+        JsonOutcome::Failed(failure, id) => {
+            let mut value = json!({key: of, "failed": failure.message, "at": failure.at});
+            if let Some(id) = id {
+                value["id"] = json!(id);
+            }
+            value
+        }
         JsonOutcome::NeverProposed(why) => json!({key: of, "never_proposed": why.to_string()}),
         JsonOutcome::Unknown { request_id } => json!({key: of, "unknown": request_id}),
         JsonOutcome::NotVisible { request_id, index } => {
@@ -143,6 +149,11 @@ mod tests {
                 rejected("no", json!({"message": "no", "data": {"code": 5}})),
                 r#""rejected":"no","rejection":{"message":"no","data":{"code":5}}"#,
                 false,
+            ),
+            (
+                JsonOutcome::Failed(failure.clone(), Some(conflux::failures::FailureId(255))),
+                r#""failed":"x is not defined","at":"words.js:3","id":"00000000000000ff""#,
+                true,
             ),
             (JsonOutcome::Failed(failure, None), r#""failed":"x is not defined","at":"words.js:3""#, true),
             (
