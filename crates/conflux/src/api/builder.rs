@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::ids::NODE_NAME_BYTES_MAX;
-use conflux_core::{Code, Container, NodeName, Random, Retention};
+use conflux_core::{Code, Container, NodeName, Random, Retention, panics};
 use serde_json::Value;
 
 use crate::api::node::Node;
@@ -377,6 +377,7 @@ impl<C: Container> NodeBuilder<C> {
     /// Fails if an option is invalid, the channel refuses the id, or the disk cannot be used. The message for an
     /// invalid option gives its name, its value and the allowed values.
     pub async fn open(self) -> Result<Node<C>, OpenError> {
+        panics::extend_hook();
         let founders = self.founded_by()?;
         let majority = self.check_majority(&founders);
         let channel = self.channel.expect("the channel option was validated");

@@ -88,6 +88,7 @@ async fn a_forwarded_call_has_one_id_on_all_nodes() {
     let made = reports(leader);
     assert_eq!(Vec::from_iter(made.iter().rev().map(|report| (Some(report.id), report.caller.clone()))), failed);
     assert_eq!((made[0].function_type, made[0].function.as_str()), (FunctionType::Mutation, "crash"));
+    assert!(made[0].stack.as_ref().is_some_and(|stack| stack.contains("failed_calls.rs:")), "{made:?}");
     assert!(reports(follower).is_empty());
     let logged = follower.timeline().log(&LogQuery::default()).unwrap().calls;
     assert_eq!(Vec::from_iter(logged.into_iter().map(|call| (call.failure_id, call.caller))), failed);

@@ -1,10 +1,11 @@
 //! Catches panics in container code and converts them to failures.
 //!
-//! Only a panic hook learns the location of a panic, and the hook is global, so this module does not install one. A
-//! program that wants locations in its failures calls [`note`] from its own hook.
+//! Only a panic hook learns the location of a panic. The first node that a process opens therefore adds [`note`] to the
+//! hook that is installed, which continues to run. A program that replaces the hook later calls `note` itself.
 
 use std::cell::{Cell, RefCell};
-use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
+use std::panic::{self, AssertUnwindSafe, PanicHookInfo, catch_unwind};
+use std::sync::Once;
 
 use crate::base::failure::Failure;
 
@@ -24,6 +25,19 @@ pub fn note(info: &PanicHookInfo<'_>) -> bool {
     let place = info.location().map(|location| format!("{}:{}", location.file(), location.line()));
     PLACE.replace(place);
     true
+}
+
+/// Lets the process's panic hook call [`note`] first. Only the first call has an effect.
+#[doc(hidden)]
+pub fn extend_hook() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let installed = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            note(info);
+            installed(info);
+        }));
+    });
 }
 
 /// Runs container code and converts a panic to a failure. The failure includes the location if a hook [noted](note) it.
@@ -54,5 +68,5 @@ fn failure_of(what: &str, panic: Box<dyn std::any::Any + Send>) -> Failure {
 /// Returns the value, or panics so that [`caught`] returns the same failure.
 #[doc(hidden)]
 pub fn resumed<T>(result: Result<T, Failure>) -> T {
-    result.unwrap_or_else(|failure| std::panic::panic_any(failure))
+    result.unwrap_or_else(|failure| panic::panic_any(failure))
 }

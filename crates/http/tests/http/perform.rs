@@ -48,7 +48,7 @@ async fn outcomes_are_found_by_any_id() {
 async fn a_proposed_perform_is_answered_with_a_prediction() {
     let world = World::one().await;
     let rejected = json!({"kind": "rejected", "message": "too long", "rejection": {"message": "too long"}});
-    let failed = json!({"kind": "failed", "message": "the method panicked: it was asked to", "at": null});
+    let failed = json!({"kind": "failed", "message": "the method panicked: it was asked to"});
     for (method, args, prediction) in [
         ("clear", json!([]), json!({"kind": "nothing"})),
         ("append", json!(["x".repeat(81)]), rejected),
@@ -57,7 +57,9 @@ async fn a_proposed_perform_is_answered_with_a_prediction() {
     ] {
         let id = &prediction["kind"];
         let call = json!({"method": method, "args": args, "proposed": true, "request_id": id});
-        let proposed = world.server().perform(call).await.json(202);
+        let mut proposed = world.server().perform(call).await.json(202);
+        let at = proposed["prediction"].as_object_mut().expect("it is an object").shift_remove("at");
+        assert_eq!(at.is_some_and(|at| at.to_string().contains("world.rs:")), method == "crash");
         assert_eq!(proposed, json!({"code": "proposed", "request_id": id, "prediction": prediction}));
     }
     // The same id without it waits for the outcome.
