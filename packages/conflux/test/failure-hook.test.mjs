@@ -51,13 +51,13 @@ describe('onFailure', { concurrency: 2 }, () => {
     assert.deepEqual([effect.function, effect.room, effect.node], ['mail', 'shop', 'a'])
     assert.match(effect.error, /^RangeError: no postage\n {4}at .*\(\.\/server\.js:1:\d+\)$/)
 
-    const thrown = await client.fetch('/api/throw/invented')
+    const thrown = await client.fetch('/api/throw/invented?key=secret')
     const route = await reportOf('route')
     assert.deepEqual(
       [route.id, route.function, route.caller],
       [thrown.headers.get('conflux-failure'), '/api/', client.caller],
     )
-    assert.match(route.error, /^TypeError: bad route\n.*server\.js:5:/)
+    assert.match(route.error, /^TypeError: bad route \(GET \/api\/throw\/invented\)\n.*server\.js:5:/)
 
     const hasId = async (status) =>
       (await fetch(`${node.users}/api/${status}`)).headers.has('conflux-failure')

@@ -108,7 +108,7 @@ pub(super) async fn run(
     // A `Request` of these methods cannot have a body.
     let has_body = !body.is_end_stream() && !matches!(parts.method.as_str(), "GET" | "HEAD");
     let credit = has_body.then(|| Arc::new(Semaphore::new(WINDOW_BYTES)));
-    let run = RouteRun::begin(link.node.clone(), prefix, origin.caller);
+    let run = RouteRun::begin(link.node.clone(), prefix, &parts, origin.caller);
     let mut channel = link.open(FunctionsFrameKind::Head, describe(&parts, &origin, has_body)?, credit);
     // The task continues after the response, so that the connection can serve the next request.
     let mut upload = has_body.then(|| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::http::{HeaderName, HeaderValue};
+use axum::http::{HeaderName, HeaderValue, Method, Uri, request};
 use axum::response::Response;
 use conflux::failures::{FailureId, FunctionType, NewFailure};
 use conflux::function_runs::Outcome;
@@ -19,13 +19,21 @@ pub(super) struct RouteRun {
     node: Arc<dyn JsonNode>,
     /// The prefix that the application has declared. The path would let a visitor invent names.
     prefix: Arc<str>,
+    method: Method,
+    uri: Uri,
     caller: Option<Caller>,
     begun: Instant,
 }
 
 impl RouteRun {
-    pub(super) fn begin(node: Arc<dyn JsonNode>, prefix: &str, caller: Option<&Caller>) -> RouteRun {
-        RouteRun { node, prefix: prefix.into(), caller: caller.cloned(), begun: Instant::now() }
+    pub(super) fn begin(
+        node: Arc<dyn JsonNode>,
+        prefix: &str,
+        parts: &request::Parts,
+        caller: Option<&Caller>,
+    ) -> RouteRun {
+        let (method, uri) = (parts.method.clone(), parts.uri.clone());
+        RouteRun { node, prefix: prefix.into(), method, uri, caller: caller.cloned(), begun: Instant::now() }
     }
 
     /// Counts the run once its response begins. A failed run gets a report, and its response gets the report's id.
@@ -56,7 +64,7 @@ impl RouteRun {
 
     /// Makes a report, and returns its id.
     pub(super) fn report(&self, Thrown { message, stack }: Thrown) -> Option<FailureId> {
-        Some(self.node.users()?.activity().failures.report(NewFailure {
+        let failure = NewFailure {
             id: None,
             function_type: FunctionType::Route,
             function: self.prefix.to_string(),
@@ -64,6 +72,9 @@ impl RouteRun {
             caller: self.caller.as_ref().map(|caller| caller.id().to_owned()),
             message,
             stack,
-        }))
+        };
+        // The query may hold a secret.
+        let request = format!("{} {}", self.method, self.uri.path());
+        Some(self.node.users()?.activity().failures.report_request(failure, &request))
     }
 }

@@ -85,7 +85,20 @@ impl Failures {
     /// Keeps and logs a report of the failure, unless its function fails too often. Returns the id in either case.
     pub fn report(&self, mut failure: NewFailure) -> FailureId {
         shorten_texts(&mut failure);
+        self.keep(Signature::of(&failure), failure)
+    }
+
+    /// Like [`report`](Self::report), and ends the message with the method and the path of an HTTP request. A visitor chooses
+    /// those, so they do not make an error count as new.
+    pub fn report_request(&self, mut failure: NewFailure, request: &str) -> FailureId {
+        shorten_texts(&mut failure);
         let signature = Signature::of(&failure);
+        let request = &request[..request.floor_char_boundary(NAME_BYTES_MAX)];
+        failure.message = format!("{} ({request})", failure.message);
+        self.keep(signature, failure)
+    }
+
+    fn keep(&self, signature: Signature, failure: NewFailure) -> FailureId {
         let now = Instant::now();
         let mut recent = self.lock();
         let id = failure.id.unwrap_or_else(|| recent.draw_id(self.seed));
