@@ -221,7 +221,7 @@ export interface FailureReport {
   /** The name of the node that ran the function. */
   node: string
   /** The type of the function. `trouble` is a problem of the node, such as a crash of the server's process. */
-  type: 'mutation' | 'view' | 'select' | 'timer' | 'effect' | 'route' | 'trouble'
+  type: 'mutation' | 'view' | 'select' | 'signal' | 'timer' | 'effect' | 'route' | 'trouble'
   /** The function's name, as in `shop.buy`. For an effect it is the kind, and for a route it is the prefix. */
   function: string
   /** The room in which the function ran, if there is one. */

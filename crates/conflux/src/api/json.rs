@@ -8,7 +8,7 @@ use bytes::Bytes;
 use conflux_core::holds::{HoldChange, RoomHold};
 use conflux_core::ids::{PageCall, PageSeries};
 use conflux_core::json_patch::patch_between;
-use conflux_core::runtime::{LiveRun, Liveness, Trace};
+use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace};
 use conflux_core::{
     CallError, Caller, Digest, Edition, Failure, Index, NodeName, RoomError, RoomKind, RoomName, RoomPage, RoomScope,
     ViewRun,
@@ -50,7 +50,6 @@ use crate::signals::Board;
 use crate::skip_reason::SkipReason;
 use crate::tables::{EarlierRun, Reading, RecordedRun, Tables};
 use crate::timeline::{DryRun, Timeline};
-use conflux_core::runtime::Reader;
 use std::collections::BTreeMap;
 
 /// Options for a method call through the JSON interface.
@@ -334,8 +333,13 @@ pub trait JsonViews: Send {
         false
     }
 
-    /// Returns the type and the reported name of a view or a select, or `None` if the container declares no such name.
-    fn declared_function(&self, _room: Option<&RoomName>, _name: &str) -> Option<(FunctionType, String)> {
+    /// Returns the type and the reported name of a reader, or `None` if the container declares no such name.
+    fn declared_function(
+        &self,
+        _room: Option<&RoomName>,
+        _reader: Reader,
+        _name: &str,
+    ) -> Option<(FunctionType, String)> {
         None
     }
 

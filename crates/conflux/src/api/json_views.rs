@@ -101,6 +101,16 @@ impl<C: Container> StateViews<C> {
         if needs_one { self.users.stand_in(name) } else { None }
     }
 
+    /// Returns the name of the function that `reader` runs for the signal `name`, if the room has that signal.
+    fn signal_function<'a>(&self, room: Option<&RoomName>, reader: Reader, name: &'a str) -> Option<&'a str> {
+        let function = match reader {
+            Reader::Signal => name,
+            Reader::Audience => "audience",
+            Reader::View | Reader::Select => return None,
+        };
+        self.users.has_signal(room, name).then_some(function)
+    }
+
     /// Adds the time since `begun` to the busiest views and rooms, and returns it.
     fn record_usage(&self, begun: WorkStopwatch, room: Option<&RoomName>, label: &SmolStr) -> Duration {
         let now = WorkStopwatch::start();
@@ -161,6 +171,7 @@ impl<C: Container> JsonViews for StateViews<C> {
         if reader == Reader::View && self.is_select(room, name) {
             return self.select((room, ahead), name, caller, arguments, SelectLife::Once).0;
         }
+        let signal_function = self.signal_function(room, reader, name);
         let took = Cell::new(None);
         let run = self.rooms.run((room, ahead), |state| {
             let begun = WorkStopwatch::start();
@@ -168,11 +179,16 @@ impl<C: Container> JsonViews for StateViews<C> {
             // A page can send any name.
             if reader == Reader::View && self.users.views().any(|view| view == name) {
                 took.set(Some(self.record_usage(begun, room, &self.label(room, name))));
+            } else if signal_function.is_some() {
+                took.set(Some(begun.until(WorkStopwatch::start())));
             }
             run
         });
         if let Some(took) = took.get() {
-            self.count_run(FunctionType::View, room, name, &run, took);
+            match signal_function {
+                Some(function) => self.count_run(FunctionType::Signal, room, function, &run, took),
+                None => self.count_run(FunctionType::View, room, name, &run, took),
+            }
         }
         run
     }
@@ -217,7 +233,12 @@ impl<C: Container> JsonViews for StateViews<C> {
         self.users.has_select(room, name)
     }
 
-    fn declared_function(&self, room: Option<&RoomName>, name: &str) -> Option<(FunctionType, String)> {
+    fn declared_function(&self, room: Option<&RoomName>, reader: Reader, name: &str) -> Option<(FunctionType, String)> {
+        if reader != Reader::View {
+            let function =
+                FunctionName::in_room(&*self.rooms.all.container, room, self.signal_function(room, reader, name)?);
+            return Some((FunctionType::Signal, function.to_string()));
+        }
         let function_type = if self.is_select(room, name) {
             FunctionType::Select
         } else if self.users.views().any(|view| view == name) {

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use conflux_core::reason::Reason;
 use conflux_core::runtime::{LiveRun, Liveness, Reader};
-use conflux_core::{Caller, Failure, RoomName, ViewError};
+use conflux_core::{Caller, Failure, RoomName, ViewError, failure_notes};
 use serde_json::{Value, json};
 
 use crate::api::json::JsonViews;
 use crate::pages::account::Account;
-use crate::pages::answer::{explained, refusal};
+use crate::pages::answer::{explained, refusal, with_failure_id};
+use crate::pages::host::PageHost;
+use crate::pages::view_failure::{FinishedView, ReportedError};
 use crate::signals::{Board, Publisher};
 
 /// The maximum number of a page's signals that wait for their check, and the size of their arguments.
@@ -45,12 +47,14 @@ pub(super) struct SentSignals {
     pub(super) waiting: Vec<Signal>,
     /// The other rooms that the last check has read.
     pub(super) reads: Vec<RoomName>,
+    /// The last failure. A moving cursor repeats it many times a second, and keeps its id.
+    reported: Option<ReportedError>,
 }
 
 impl SentSignals {
     pub(super) fn new(board: Arc<Board>, caller: &Caller, source: u64) -> SentSignals {
         let publisher = Publisher::new(board, Some(caller.id())).at_address(source);
-        SentSignals { publisher, waiting: Vec::new(), reads: Vec::new() }
+        SentSignals { publisher, waiting: Vec::new(), reads: Vec::new(), reported: None }
     }
 
     /// Queues a signal, or returns the answer that refuses it.
@@ -70,12 +74,18 @@ impl SentSignals {
     pub(super) fn check_one(
         &mut self,
         state: &dyn JsonViews,
+        host: &dyn PageHost,
         caller: &Caller,
         account: &dyn Account,
     ) -> Option<String> {
         let Signal { room, name, args, .. } = self.waiting.first()?;
-        let LiveRun { value, reason, rooms, is_trial, .. } =
-            state.run_live((room.as_ref(), Some(&self.reads)), (Reader::Signal, name), caller, args, Liveness::Once);
+        let rooms = (room.as_ref(), Some(&*self.reads));
+        let (run, notes) =
+            failure_notes::collect(|| state.run_live(rooms, (Reader::Signal, name), caller, args, Liveness::Once));
+        let finished = FinishedView { room: room.as_ref(), reader: Reader::Signal, name, caller, notes };
+        let reported = finished.report(&run, self.reported, state, host);
+        self.reported = reported.or(self.reported);
+        let LiveRun { value, reason, rooms, is_trial, .. } = run;
         self.reads = rooms;
         let signal = (!is_trial).then(|| self.waiting.remove(0))?;
         let room = signal.room.as_ref();
@@ -86,10 +96,13 @@ impl SentSignals {
             (Ok(_), Ok(())) => None,
             (Ok(_), Err(error)) => Some(signal.over_limit(error.to_string(), account)),
             (Err(error), _) => {
-                if let ViewError::Failed(failure) = &error {
+                if let ViewError::Failed(failure) = &error
+                    && reported.is_none()
+                {
                     account.log("user_signal", &format!("the signal {name:?} failed: {failure}"));
                 }
-                Some(signal.refused(refusal(error, reason, account.reveals_errors())))
+                let fields = refusal(error, reason, account.reveals_errors());
+                Some(signal.refused(with_failure_id(fields, reported.map(|it| it.id))))
             }
         }
     }

@@ -195,7 +195,7 @@ impl<R: TurnRules> Round<'_, '_, R> {
         }
         if let Some((signals, caller)) = tab.signals.as_mut().zip(tab.principal.user()) {
             self.has_checked_signal |= has_signal;
-            let refusal = signals.check_one(&*self.views.state, caller, &*tab.link.account);
+            let refusal = signals.check_one(&*self.views.state, self.views.host, caller, &*tab.link.account);
             // A page that does not read loses the reasons beyond a few.
             if tab.answers.len() < ANSWERS_MAX / 2 {
                 tab.answers.extend(refusal);

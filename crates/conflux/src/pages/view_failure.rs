@@ -1,4 +1,4 @@
-//! Reports the failures of views and selects, for pages and for queries.
+//! Reports the failures of views, selects and the functions of signals, for pages and for queries.
 
 use conflux_core::failure_notes::FailureNote;
 use conflux_core::reason::Reason;
@@ -17,7 +17,7 @@ pub(super) struct ReportedError {
     pub(super) error: u64,
 }
 
-/// A view or a select that has just run.
+/// A view, a select or a function of a signal that has just run.
 pub(super) struct FinishedView<'a> {
     pub(super) room: Option<&'a RoomName>,
     pub(super) reader: Reader,
@@ -40,7 +40,7 @@ impl FinishedView<'_> {
         host: &dyn PageHost,
     ) -> Option<ReportedError> {
         let Err(ViewError::Failed(failure)) = &run.value else { return None };
-        if run.is_trial || self.reader != Reader::View || !matches!(run.reason, None | Some(Reason::Limit)) {
+        if run.is_trial || !matches!(run.reason, None | Some(Reason::Limit)) {
             return None;
         }
         let error = digest_of(failure);
@@ -48,7 +48,7 @@ impl FinishedView<'_> {
             return earlier;
         }
 
-        let (function_type, function) = state.declared_function(self.room, self.name)?;
+        let (function_type, function) = state.declared_function(self.room, self.reader, self.name)?;
         // A view that has missed a sleeping room runs again, so only the last note can belong to the result.
         let note = self.notes.into_iter().next_back().filter(|note| note.failure.at == failure.at);
         let id = host.report_failure(NewFailure {

@@ -65,6 +65,8 @@ pub enum FunctionType {
     View,
     /// A select.
     Select,
+    /// The function of a signal, or the audience.
+    Signal,
     /// A call that the leader has made by itself, such as a timer.
     Timer,
     /// The handler of an effect.
@@ -83,6 +85,7 @@ impl FunctionType {
             FunctionType::Mutation => "mutation",
             FunctionType::View => "view",
             FunctionType::Select => "select",
+            FunctionType::Signal => "signal",
             FunctionType::Timer => "timer",
             FunctionType::Effect => "effect",
             FunctionType::Route => "route",

@@ -101,6 +101,7 @@ impl Container for Notes {
             .view("broken", |_, _, ()| -> Result<(), Reject> { panic!("planned: {SECRET}") })
             .signal("wave", |_, _, (hand,): (Option<String>,)| match hand.as_deref() {
                 Some("foot") => Err("not a hand".into()),
+                Some("broken") => panic!("planned: {SECRET}"),
                 _ => Ok(hand),
             })
             .audience(|state, viewer, _| state.contains_key(viewer.caller().id()))

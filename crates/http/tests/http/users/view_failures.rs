@@ -34,3 +34,26 @@ async fn an_open_view_makes_one_report_that_other_members_find() {
     let list = failures(&cluster).await;
     assert!(list.failures.is_empty() && list.missing.contains(&report.node), "{list:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signal_that_fails_repeatedly_keeps_one_id() {
+    let cluster = Cluster::open(1, UserOptions::default()).await;
+    let mut anna = Page::of(cluster.ports[0], "anna").await;
+    let mut errors = Vec::new();
+    for name in ["invented", "wave", "wave"] {
+        anna.send(json!({"type": "signal", "name": name, "args": ["broken"], "ttl": 1000})).await;
+        let mut message = anna.next().await;
+        while message["answers"][0].is_null() {
+            message = anna.next().await;
+        }
+        errors.push(message["answers"][0]["error"].take());
+    }
+
+    let list = failures(&cluster).await;
+    let [report] = &list.failures[..] else { panic!("only the declared signal has a report: {list:?}") };
+    assert_eq!((report.function_type, &*report.function), (FunctionType::Signal, "wave"));
+    let failed = json!({"code": "failed", "id": report.id});
+    assert_eq!(errors, [json!({"code": "failed", "reason": "unknown_signal"}), failed.clone(), failed]);
+    let functions = cluster.nodes[0].metrics().functions;
+    assert_eq!(Vec::from_iter(functions.iter().map(|it| (it.function.as_str(), it.runs.failed))), [("wave", 2)]);
+}
