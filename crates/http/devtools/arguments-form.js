@@ -1,11 +1,18 @@
-// Builds the fields for a call's arguments from the shapes of a contract. A part without a simple shape is entered as JSON.
+// Builds the fields for a call's arguments from a contract or from schemas. A part without a simple shape is entered as JSON.
 
 import { field, h, input, muted } from './dom.js'
+import { shapeOfArgument } from './schema-shapes.js'
 import { parseLiteral } from './values.js'
 
-/** @typedef {any[]} Shape a value may have any of these forms, which `browser/offline/shapes.js` describes */
-/** @typedef {{contract: {calls?: Record<string, {args: Shape}>} | null, parameters: Record<string, (string | null)[]>}} Signatures */
+/** @typedef {import('./schema-shapes.js').Shape} Shape */
 /** @typedef {{items: Shape[], names: (string | null)[]}} Signature */
+
+/**
+ * @typedef {object} Signatures
+ * @property {{calls?: Record<string, {args: Shape}>} | null} contract
+ * @property {Record<string, import('./schema-shapes.js').DescribedArgument[]>} schemas
+ * @property {Record<string, (string | null)[]>} parameters
+ */
 
 /**
  * @typedef {object} Control
@@ -19,7 +26,18 @@ const DEPTH_MAX = 3
 const FIELDS_MAX = 40
 
 /**
- * Returns the arguments of a call, or `null` if the contract does not list them one by one.
+ * Returns the shape of each argument, if a contract lists them one by one.
+ *
+ * @param {Shape} args
+ * @returns {Shape[] | undefined}
+ */
+function listedIn([list, alternative]) {
+  const isList = alternative === undefined && Array.isArray(list?.items) && list.rest === undefined
+  return isList ? list.items : undefined
+}
+
+/**
+ * Returns the arguments of a call, or `null` if neither the contract nor schemas describe them.
  *
  * @param {Signatures | null} signatures
  * @param {string} method
@@ -28,15 +46,16 @@ const FIELDS_MAX = 40
  */
 export function signatureOf(signatures, method, room) {
   const calls = signatures?.contract?.calls ?? {}
-  const named = Object.keys(calls).filter((key) => key === method || key.endsWith(`/${method}`))
+  const schemas = signatures?.schemas ?? {}
+  const named = Object.keys({ ...calls, ...schemas }).filter((key) => key === method || key.endsWith(`/${method}`))
   // A name that only one kind has needs no room.
   const key =
     named.length === 1 ? named[0] : named.find((one) => one === `${room.split('/', 1)[0]}/${method}`)
   if (key === undefined) return null
-  const [list, alternative] = calls[key].args
-  if (alternative !== undefined || !Array.isArray(list?.items) || list.rest !== undefined) return null
+  const items = listedIn(calls[key]?.args ?? []) ?? schemas[key]?.map(shapeOfArgument)
+  if (items === undefined) return null
   const names = signatures?.parameters[`mutation ${key}`] ?? signatures?.parameters[`method ${key}`] ?? []
-  return { items: list.items, names }
+  return { items, names }
 }
 
 /** Returns the values that a form stands for, or `null` if they are too many to list. @param {any} form */

@@ -120,7 +120,7 @@ export function mount(root) {
   let lastReal = { call: '', time: -Infinity }
   /** @type {import('./arguments-form.js').Signatures | null} */
   let signatures = null
-  /** The fields of the chosen call, if the contract describes it. @type {ReturnType<typeof argumentFields> | null} */
+  /** The fields of the chosen call, if its arguments are described. @type {ReturnType<typeof argumentFields> | null} */
   let described = null
   /** The fields keep their values while another call is chosen. @type {Map<string, ReturnType<typeof argumentFields> | null>} */
   const forms = new Map()
