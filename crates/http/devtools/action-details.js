@@ -111,13 +111,15 @@ function scheduleOf(patch, title) {
   )
 }
 
-/** @param {unknown} action @param {string} place is appended to the titles */
-function actionParts(action, place) {
+/**
+ * @param {unknown} action
+ * @param {string} place is appended to the titles
+ * @param {boolean} [showsResult]
+ */
+function actionParts(action, place, showsResult = true) {
   if (!isMutation(action)) return part(`Action${place}`, jsonBlock(action))
   return [
-    action.result !== undefined &&
-      editOf(action) === null &&
-      part(`Result${place}`, jsonBlock(action.result)),
+    action.result !== undefined && showsResult && part(`Result${place}`, jsonBlock(action.result)),
     scheduleOf(action.patch, `Timers and effects${place}`),
     h('details', null, h('summary', null, `The action as JSON${place}`), jsonBlock(action)),
   ]
@@ -243,7 +245,7 @@ export function mountDetails(root, close) {
   /** @param {Call} call */
   function describe(call) {
     const failureId = call.failure_id
-    const edit = editOf(call.action)
+    const edit = editOf(call)
     controls = advances(call) ? editor(call) : null
     controls?.show()
     fill(
@@ -279,7 +281,7 @@ export function mountDetails(root, close) {
       rest,
       call.parts
         ? call.parts.map(({ room, action }) => actionParts(action, ` in room ${room}`))
-        : call.outcome === 'action' && actionParts(call.action, ''),
+        : call.outcome === 'action' && actionParts(call.action, '', edit === null),
       typeof call.rejection === 'object' &&
         call.rejection !== null &&
         part('Rejection', jsonBlock(call.rejection)),

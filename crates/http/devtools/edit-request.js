@@ -1,6 +1,7 @@
 // Sends an operator's edit of a state, and explains an edit that did not take effect.
 
 import { button, field, fill, form, h, input, notice } from './dom.js'
+import { EDIT } from './mutation.js'
 import { REFUSALS, newRequestId, send } from './performs.js'
 
 /**
@@ -9,6 +10,7 @@ import { REFUSALS, newRequestId, send } from './performs.js'
  * @typedef {object} SavedEdit
  * @property {number} index
  * @property {string | null} room
+ * @property {string | null} method
  * @property {any} action The action in that room, or `null` if the node has not sent it.
  */
 
@@ -71,7 +73,7 @@ export function editForm({ room, patch, label, reason = '', advise, onSaved, onC
     const advice = body.error?.code === 'rejected' ? await advise?.() : undefined
     controls.disabled = false
     const { error, index, action = null } = body
-    if (!error) return onSaved({ index, room, action: room === null ? action : (action?.action ?? null) })
+    if (!error) return onSaved({ index, room, method: EDIT, action: room === null ? action : (action?.action ?? null) })
 
     const isRefused = REFUSALS.has(error.code) || (status >= 400 && status < 500)
     // A refusal of a later try says nothing about the first.

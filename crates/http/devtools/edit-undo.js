@@ -5,6 +5,7 @@ import { showAction } from './app.js'
 import { button, fill, h, link, notice } from './dom.js'
 import { editForm } from './edit-request.js'
 import { patchPreview } from './edit-patch.js'
+import { editOf } from './mutation.js'
 import { clip, count } from './values.js'
 
 /** @typedef {import('./edit-request.js').SavedEdit} SavedEdit */
@@ -14,10 +15,12 @@ import { clip, count } from './values.js'
  *
  * @param {SavedEdit} entry A call of the log fits.
  */
-export function undoButton({ index, room, action }) {
+export function undoButton(entry) {
   const root = h('div', { class: 'undo' })
-  const { reason, undo } = action?.type === '(edit)' ? (action.result ?? {}) : {}
-  if (!Array.isArray(undo)) return root
+  const edit = editOf(entry)
+  if (edit === null) return root
+  const { index, room } = entry
+  const { reason, undo } = edit
   const opener = button('Undo', ask, { 'data-key': `undo ${index}` })
 
   function ask() {
@@ -26,7 +29,7 @@ export function undoButton({ index, room, action }) {
         room,
         patch: () => undo,
         label: 'Undo the edit',
-        reason: `Undo of ${index}: ${clip(String(reason), 100)}`,
+        reason: `Undo of ${index}: ${clip(reason, 100)}`,
         onSaved: (saved) => fill(root, savedNotice('Undone', saved)),
         onCancel() {
           fill(root, opener)

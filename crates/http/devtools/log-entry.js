@@ -1,7 +1,7 @@
 // Shows the parts of a logged call.
 
 import { badge, code, h } from './dom.js'
-import { isMutation, mutationLine } from './mutation.js'
+import { editOf, isMutation, mutationLine } from './mutation.js'
 import { callCode, clip, json, shortIds } from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
@@ -61,6 +61,8 @@ export const outcomeBadge = (call) => badge(...(OUTCOMES[call.outcome] ?? [call.
  */
 export function result(call, differences) {
   if (call.outcome !== 'action') return [outcomeBadge(call), ' ', clip(shortIds(call.reason ?? ''), 200)]
+  const edit = editOf(call)
+  if (edit !== null && isMutation(call.action)) return mutationLine(call.action, differences, edit)
   // The log of one room has that room's part in `action`.
   if (call.parts === undefined || call.from !== undefined) return actionLine(call.action, differences)
   return call.parts.flatMap(({ room, action }, nth) => [

@@ -6,6 +6,7 @@ import { callCode, clip, dateTime, json, oneLine, shortIds, spaced } from './val
 /**
  * @typedef {{op: string, path: string, value?: any, absent?: boolean}} Operation
  * @typedef {{type: string, result?: unknown, patch: Operation[]}} MutationAction
+ * @typedef {{reason: string, undo: Operation[]}} EditResult
  * @typedef {import('./values.js').PathChange} PathChange
  */
 
@@ -21,6 +22,9 @@ import { callCode, clip, dateTime, json, oneLine, shortIds, spaced } from './val
 /** The key under which a room's state holds its timers, effects and jobs. */
 export const SCHEDULE = '$conflux'
 
+/** The name of the call by which an operator edits a state. */
+export const EDIT = '(edit)'
+
 /** A row of the list has space for only a few changes, and for short values. */
 const SHOWN_MAX = 3
 const VALUE_CHARS_MAX = 40
@@ -34,13 +38,14 @@ export const isMutation = (action) =>
   )
 
 /**
- * Returns the result of an operator's edit, or `null` for any other action.
+ * Returns the result of an operator's edit, or `null` for any other call. Only the call's name proves an edit, because
+ * a method may build an action of any form from a user's arguments.
  *
- * @param {any} action
- * @returns {{reason: string, undo: Operation[]} | null}
+ * @param {{method: string | null, action: any}} call
+ * @returns {EditResult | null}
  */
-export const editOf = (action) =>
-  action?.type === '(edit)' && typeof action.result?.reason === 'string' ? action.result : null
+export const editOf = ({ method, action }) =>
+  method === EDIT && typeof action?.result?.reason === 'string' ? action.result : null
 
 /** Returns the keys of a JSON pointer. @param {string} pointer */
 export const keysOf = (pointer) =>
@@ -164,10 +169,10 @@ export const needsDifferences = (action) =>
  * Shows a mutation's action on one line, as in `issues.1.status: todo → done`.
  *
  * @param {MutationAction} action @param {PathChange[]} [differences] those of the states before and after it, if they are known
+ * @param {EditResult | null} [edit] the result, if the action is an operator's edit
  */
-export function mutationLine(action, differences) {
+export function mutationLine(action, differences, edit = null) {
   const { patch, result } = action
-  const edit = editOf(action)
   const ofState = differences?.filter(isOfState) ?? []
   const operations = patch.filter(({ path }) => keysOf(path)[0] !== SCHEDULE)
   const all = ofState.length > 0 ? ofState : operations
