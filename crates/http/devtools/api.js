@@ -42,6 +42,7 @@ export const setToken = (token) =>
  * @property {AbortSignal} [signal]
  * @property {number} [timeout] In milliseconds; 60,000 by default.
  * @property {(ms: number) => void} [onWork] Receives the node's work time.
+ * @property {boolean} [isCostly] The whole wait counts as work, for a route that does not report its time.
  */
 
 /**
@@ -53,7 +54,7 @@ export const setToken = (token) =>
  */
 export async function request(
   path,
-  { node = app.node, query = {}, body, signal, timeout = 60_000, onWork } = {},
+  { node = app.node, query = {}, body, signal, timeout = 60_000, onWork, isCostly = false } = {},
 ) {
   const url = new URL(`.${node === null ? '' : `/nodes/${encodeURIComponent(node)}`}${path}`, ROOT)
   for (const [name, value] of Object.entries(query))
@@ -61,6 +62,7 @@ export async function request(
   if (CURRENT_ROUTES.test(path)) url.searchParams.set('linearizable', 'false')
   const token = sessionStorage.getItem(TOKEN_KEY)
   const timer = AbortSignal.timeout(timeout)
+  const begun = performance.now()
   let response, text
   try {
     response = await fetch(url, {
@@ -82,7 +84,8 @@ export async function request(
     })
   }
   const { status, headers } = response
-  onWork?.(Number(/work;dur=([\d.]+)/.exec(headers.get('server-timing') ?? '')?.[1] ?? 0))
+  const reported = Number(/work;dur=([\d.]+)/.exec(headers.get('server-timing') ?? '')?.[1] ?? 0)
+  onWork?.(isCostly ? performance.now() - begun : reported)
   if (status === 401) update({ role: null, tokens: true })
   if (!headers.get('content-type')?.includes('json')) {
     throw new ApiError(status, {

@@ -128,6 +128,8 @@ export function mount(root) {
   /** @type {import('./schedule.js').EffectKind[]} */
   let effectKinds = []
   let loadedAt = 0
+  /** Whether the user has loaded further rooms, which a refresh would drop. */
+  let isContinued = false
   let rowsMax = ROWS_STEP
   /** The user's request, which the next run serves. @type {'reload' | 'continue' | null} */
   let wanted = 'reload'
@@ -161,6 +163,8 @@ export function mount(root) {
     wanted = what
     refresh()
   }
+
+  const refreshesItself = () => list === null || (list.rooms <= REFRESHED_ROOMS_MAX && !isContinued)
 
   function showMoreRows() {
     rowsMax += ROWS_STEP
@@ -229,7 +233,7 @@ export function mount(root) {
         ),
         section('Timers', timers, ['Due', ...roomColumn('Room'), 'Call'], timerRow),
       ),
-      rooms > REFRESHED_ROOMS_MAX &&
+      !refreshesItself() &&
         muted(`The lists are from ${dateTime(loadedAt)}. Refresh loads them again.`),
     )
   }
@@ -245,7 +249,7 @@ export function mount(root) {
     let joined = earlier ?? { items: [], problems: [], rooms: 0, next: null }
     for (let parts = 0; parts < PARTS_STEP; parts += 1) {
       /** @type {Part} */
-      const part = await api.post('/pending', { ...asked, after: joined.next })
+      const part = await api.post('/pending', { ...asked, after: joined.next }, { isCostly: true })
       joined = {
         items: joined.items.concat(part.items),
         problems: joined.problems.concat(part.problems),
@@ -267,9 +271,8 @@ export function mount(root) {
     root,
     async (api) => {
       const asked = JSON.stringify(query())
-      const isSmall = (list?.rooms ?? 0) <= REFRESHED_ROOMS_MAX
       const earlier = wanted === 'continue' && list?.next ? list : null
-      const loads = wanted !== null || isSmall
+      const loads = wanted !== null || refreshesItself()
       wanted = null
       const [loaded, held, kinds] = await Promise.all([
         loads ? loadParts(api, earlier) : list,
@@ -277,7 +280,8 @@ export function mount(root) {
         loadEffectKinds(api),
       ])
       if (asked !== JSON.stringify(query())) return
-      if (loads && earlier === null) loadedAt = Date.now()
+      if (loads) isContinued = earlier !== null
+      if (loads && !isContinued) loadedAt = Date.now()
       list = loaded
       holds = held
       effectKinds = kinds
