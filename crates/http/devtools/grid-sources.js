@@ -17,9 +17,21 @@ const USER_FIELDS = [
   { name: 'createdAt', type: 'text' },
 ]
 
+/**
+ * Finds the model of the users, which an application may have renamed. Only that model has the field `emailVerified`.
+ * The statement steps from one model to the next, so that it reads only a few entries of the index.
+ */
+const USER_MODEL = `coalesce((
+  with recursive models(name) as (
+    select min(model) from auth
+    union all select (select min(model) from auth where model > name) from models where name is not null
+  )
+  select name from models where exists (select 1 from auth where model = name and field = 'emailVerified')
+), 'user')`
+
 /** @param {{name: string}} field */
 const userField = ({ name }) =>
-  `(select value ->> '$' from auth where model = 'user' and id = account.id and field = '${name}') as ${quoted(name)}`
+  `(select value ->> '$' from auth where model = account.model and id = account.id and field = '${name}') as ${quoted(name)}`
 
 /**
  * The table `auth` has a row for each field of each record. No table can have this source's name.
@@ -28,10 +40,10 @@ const userField = ({ name }) =>
  */
 export const USERS = {
   name: '(users)',
-  sql: `(select room, id, ${USER_FIELDS.map(userField).join(', ')} from auth as account where model = 'user' and field = 'id')`,
-  columns: [{ name: 'id', type: 'text' }, ...USER_FIELDS, ROOM],
+  sql: `(select room, model, id, ${USER_FIELDS.map(userField).join(', ')} from auth as account where model = ${USER_MODEL} and field = 'id')`,
+  columns: [{ name: 'id', type: 'text' }, ...USER_FIELDS, ROOM, { name: 'model', type: 'text', isHidden: true }],
   keys: ['room', 'id'],
-  path: ['records', 'user', '$id'],
+  path: ['records', '$model', '$id'],
 }
 
 /**

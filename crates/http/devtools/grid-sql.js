@@ -3,7 +3,7 @@
 // A page begins at the values of a row, and not at an offset, for which SQLite would have to sort all earlier rows.
 
 /**
- * @typedef {{name: string, type: string}} Column
+ * @typedef {{name: string, type: string, isHidden?: boolean}} Column
  *
  * @typedef {object} Source A table, or a saved statement.
  * @property {string} name
@@ -103,7 +103,9 @@ function conditionOf(column, filter, bind) {
     throw new Error(`The filter of ${column.name} needs a number, as in 5 or >=5, but is “${filter}”.`)
   if (column.type === 'real') return `${name} ${operator} cast(${bind(text)} as real)`
   // SQLite converts the text for a column of numbers, and keeps digits that JavaScript would round.
-  return sign || isNumeric(column) ? `${name} ${operator} ${bind(text)}` : containing(name, text, bind)
+  if (sign || isNumeric(column)) return `${name} ${operator} ${bind(text)}`
+  // A cell shortens the id of a guest, and its text may be pasted.
+  return containing(name, text.replace(/(guest:[0-9a-f]{8})…$/, '$1'), bind)
 }
 
 /**

@@ -44,7 +44,7 @@ function cellOf(source, { name, type }, value) {
  * @param {Source} source
  */
 const shownColumns = ({ columns }) =>
-  [...columns.entries()].filter(([, { name }]) => name !== 'room' || hasRooms())
+  [...columns.entries()].filter(([, { name, isHidden }]) => !isHidden && (name !== 'room' || hasRooms()))
 
 /**
  * @param {Source} source

@@ -114,7 +114,7 @@ test('the pages of each order have each row once, and filters keep the right row
 test('a person sorts, filters and pages, finds a user, and cancels a statement', async (t) => {
   const dev = await startShops(t)
   const records = [
-    { model: 'user', id: 'u1', patch: { name: MARKUP, email: 'anna@example.com', emailVerified: true } },
+    { model: 'person', id: 'u1', patch: { name: MARKUP, email: 'anna@example.com', emailVerified: true } },
     { model: 'account', id: 'a1', patch: { userId: 'u1', password: 'a secret' } },
   ]
   assert.ifError((await dev.perform({ room: 'auth/0', method: 'write', args: [records] })).error)
@@ -144,6 +144,9 @@ test('a person sorts, filters and pages, finds a user, and cancels a statement',
   await click(page, 'Users')
   await shows(page, ROWS, /u1\s+<img src=x onerror=alert\(1\)>\s+anna@example.com\s+true/)
   assert.doesNotMatch(await textOf(page, '#panel-tables'), /a secret/)
+  await click(page, 'Open state.records.person.u1')
+  await shows(page, '.value-text', 'anna@example.com')
+  await click(page, 'Tables', '[role=tab]')
 
   await type(
     page,
