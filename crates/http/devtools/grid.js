@@ -1,13 +1,11 @@
 // A grid of the rows of one table, with sorting, filters and pages. `app.table` and `app.position` say what it shows.
 
 import { poll, post } from './api.js'
-import { app, hasRooms, subscribe, update } from './app.js'
-import { button, debounce, empty, failure, fill, h, icon, iconButton, input, link, patch } from './dom.js'
-import { callerLink, roomLink } from './filters.js'
-import { USERS, placeOf } from './grid-sources.js'
+import { app, subscribe, update } from './app.js'
+import { button, debounce, empty, failure, fill, h, icon, input, link, patch } from './dom.js'
+import { createRows, shownColumns, tracksOf } from './grid-rows.js'
 import { PAGE_ROWS, countStatement, isNumeric, marksOf, pageStatement } from './grid-sql.js'
-import { pathText } from './tree.js'
-import { clip, count, jsonText, plural, shortIds, spaced } from './values.js'
+import { count, plural } from './values.js'
 
 /**
  * @typedef {import('./grid-sql.js').Column} Column
@@ -15,70 +13,8 @@ import { clip, count, jsonText, plural, shortIds, spaced } from './values.js'
  * @typedef {import('./grid-sql.js').Source} Source
  */
 
-const CELL_LENGTH = 200
-
-/** The width to which a column grows for its values, in characters. */
-const COLUMN_LENGTH = 40
-
 /** The grid follows changes, but rests this many times as long as its last statements took. */
 const REST_FACTOR = 40
-
-/**
- * @param {Source} source
- * @param {Column} column
- * @param {unknown} value
- */
-function cellOf(source, { name, type }, value) {
-  if (type === 'boolean' && (value === 0 || value === 1)) return jsonText(String(value === 1))
-  if (value === null) return h('span', { class: 'muted' }, 'null')
-  if (typeof value !== 'string') return JSON.stringify(value)
-  if (name === 'room') return roomLink(value, { isTabStop: false })
-  if (source === USERS && name === 'id') return callerLink(value)
-  const text = clip(value, CELL_LENGTH)
-  return type === 'json' ? jsonText(spaced(text)) : h('bdi', { title: text }, shortIds(text))
-}
-
-/**
- * Returns the columns to show, each with its position in a row. Without rooms, the column `room` is always empty.
- *
- * @param {Source} source
- */
-const shownColumns = ({ columns }) =>
-  [...columns.entries()].filter(([, { name, isHidden }]) => !isHidden && (name !== 'room' || hasRooms()))
-
-/**
- * @param {Source} source
- * @param {unknown[]} row
- */
-function rowOf(source, row) {
-  const { room, path } = placeOf(source, row)
-  const name = `${pathText(path)}${room === null ? '' : ` of ${room}`}`
-  const open = () => update({ tab: 'state', room, path, index: null, edits: [] })
-  return h(
-    'tr',
-    // A drag that selects a cell's text ends with a click, too.
-    { 'data-key': name, onclick: () => getSelection()?.isCollapsed !== false && open() },
-    h('td', { class: 'opener' }, iconButton('forward', `Open ${name}`, open, { 'data-key': `open ${name}` })),
-    shownColumns(source).map(([nth, column]) =>
-      h('td', { class: isNumeric(column) ? 'number' : null }, cellOf(source, column, row[nth])),
-    ),
-  )
-}
-
-/**
- * Returns the tracks of the columns. Each fits its title and its longest value, and a longer text is cut.
- *
- * @param {Source} source
- * @param {unknown[][]} rows
- */
-function tracksOf(source, rows) {
-  const tracks = shownColumns(source).map(([nth, { name, type }]) => {
-    const longest = Math.max(0, ...rows.map((row) => shortIds(JSON.stringify(row[nth])).length))
-    const width = Math.max(name.length + type.length + 5, Math.min(longest + 3, COLUMN_LENGTH))
-    return `minmax(${width}ch, ${width}fr)`
-  })
-  return tracks.join(' ')
-}
 
 /**
  * Changes the order or the filters, and returns to the first page.
@@ -131,11 +67,11 @@ const turner = (label, isPossible, to) =>
 export function createGrid() {
   const titles = h('tr')
   const filters = h('tr', { class: 'filters' })
-  const body = h('tbody')
+  const body = createRows()
   const scroller = h(
     'div',
     { class: 'scroll', role: 'group', 'aria-label': 'Rows', tabindex: 0 },
-    h('table', null, h('thead', null, titles, filters), body),
+    h('table', null, h('thead', null, titles, filters), body.element),
   )
   const message = h('div')
   const summary = h('span', { class: 'muted grow', role: 'status' })
@@ -201,10 +137,7 @@ export function createGrid() {
     const hasEarlier = backward ? hasMore : beyond !== undefined
     const hasLater = backward ? beyond !== undefined : hasMore
     if (rows.length > 0) scroller.style.setProperty('--columns', tracksOf(shown, rows))
-    patch(
-      body,
-      rows.map((row) => rowOf(shown, row)),
-    )
+    body.show(shown, rows)
     const clear = link('Clear the filters', () => rearrange({ filters: undefined }), 'clear')
     fill(message, rows.length === 0 && (position.filters ? empty('No row matches', clear) : empty('No rows')))
     fill(
@@ -253,7 +186,8 @@ export function createGrid() {
       await loadPage(source, own.signal)
     } catch (error) {
       if (own.signal.aborted) return
-      for (const part of [body, pager, summary]) fill(part)
+      body.clear()
+      for (const part of [pager, summary]) fill(part)
       fill(message, failure(error))
       loaded.index = -1
     }
@@ -276,7 +210,8 @@ export function createGrid() {
     if (JSON.stringify(chosen) === JSON.stringify(source)) return
     source = chosen
     fields = new Map()
-    for (const part of [titles, body, pager, summary, message]) fill(part)
+    body.clear()
+    for (const part of [titles, pager, summary, message]) fill(part)
     showPosition()
   }
 
