@@ -47,7 +47,9 @@ function listedIn([list, alternative]) {
 export function signatureOf(signatures, method, room) {
   const calls = signatures?.contract?.calls ?? {}
   const schemas = signatures?.schemas ?? {}
-  const named = Object.keys({ ...calls, ...schemas }).filter((key) => key === method || key.endsWith(`/${method}`))
+  const named = Object.keys({ ...calls, ...schemas }).filter(
+    (key) => key === method || key.endsWith(`/${method}`),
+  )
   // A name that only one kind has needs no room.
   const key =
     named.length === 1 ? named[0] : named.find((one) => one === `${room.split('/', 1)[0]}/${method}`)

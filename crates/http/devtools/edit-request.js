@@ -73,7 +73,8 @@ export function editForm({ room, patch, label, reason = '', advise, onSaved, onC
     const advice = body.error?.code === 'rejected' ? await advise?.() : undefined
     controls.disabled = false
     const { error, index, action = null } = body
-    if (!error) return onSaved({ index, room, method: EDIT, action: room === null ? action : (action?.action ?? null) })
+    if (!error)
+      return onSaved({ index, room, method: EDIT, action: room === null ? action : (action?.action ?? null) })
 
     const isRefused = REFUSALS.has(error.code) || (status >= 400 && status < 500)
     // A refusal of a later try says nothing about the first.

@@ -41,7 +41,12 @@ const userField = ({ name }) =>
 export const USERS = {
   name: '(users)',
   sql: `(select room, model, id, ${USER_FIELDS.map(userField).join(', ')} from auth as account where model = ${USER_MODEL} and field = 'id')`,
-  columns: [{ name: 'id', type: 'text' }, ...USER_FIELDS, ROOM, { name: 'model', type: 'text', isHidden: true }],
+  columns: [
+    { name: 'id', type: 'text' },
+    ...USER_FIELDS,
+    ROOM,
+    { name: 'model', type: 'text', isHidden: true },
+  ],
   keys: ['room', 'id'],
   path: ['records', '$model', '$id'],
 }

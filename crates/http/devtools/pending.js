@@ -233,8 +233,7 @@ export function mount(root) {
         ),
         section('Timers', timers, ['Due', ...roomColumn('Room'), 'Call'], timerRow),
       ),
-      !refreshesItself() &&
-        muted(`The lists are from ${dateTime(loadedAt)}. Refresh loads them again.`),
+      !refreshesItself() && muted(`The lists are from ${dateTime(loadedAt)}. Refresh loads them again.`),
     )
   }
 

@@ -26,11 +26,13 @@ export function shapeOfArgument({ schema: root, optional }) {
     partsLeft -= 1
     const { $ref, anyOf, oneOf, type } = schema ?? {}
     if (partsLeft < 0 || references.includes($ref)) return ['any']
-    if (typeof $ref === 'string') return shapeOf(root.$defs?.[$ref.slice('#/$defs/'.length)], [...references, $ref])
+    if (typeof $ref === 'string')
+      return shapeOf(root.$defs?.[$ref.slice('#/$defs/'.length)], [...references, $ref])
     if (schema?.const !== undefined) return [formOfValue(schema.const)]
     if (schema?.enum?.length > 0) return schema.enum.map(formOfValue)
     const alternatives = anyOf ?? oneOf ?? []
-    if (alternatives.length > 0) return alternatives.flatMap((/** @type {any} */ one) => shapeOf(one, references))
+    if (alternatives.length > 0)
+      return alternatives.flatMap((/** @type {any} */ one) => shapeOf(one, references))
     return [type].flat().map((name) => formOf(name, schema, references))
   }
 

@@ -1,6 +1,7 @@
 // Tests the parts of the devtools page that an operator uses: failures, pending work, filters, forms and roles.
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
+import { fileURLToPath } from 'node:url'
 import { freePort, until } from 'conflux/testing'
 import {
   assertAccessible,
@@ -62,7 +63,8 @@ const shop = {
     order({ run }) { run('mail', { to: 'anna' }) },
   },
 }
-export const rooms = { shop }
+const relay = { initialState: 0, methods: { pass: (context, action) => action }, reduce: (count) => count + 1 }
+export const rooms = { shop, relay }
 //# conflux-contract=${Buffer.from(JSON.stringify(CONTRACT)).toString('base64')}
 // The contract is in the line before the last.`
 
@@ -195,9 +197,33 @@ test('a contract gives a form, a double click calls once, and a select shows its
   assert.deepEqual(errors, [])
 })
 
-test('an edit shows its reason, and offers its undo', async (t) => {
-  const { page, errors, url } = await openShops(t, '')
+test('schemas give a form to a script without a contract', async (t) => {
+  const source = `
+import * as z from ${JSON.stringify(fileURLToPath(import.meta.resolve('zod')))}
+import { checked } from 'conflux/checked'
+export const initialState = {}
+const stay = z.object({ nights: z.int(), bed: z.enum(['single', 'double']), note: z.string().optional() })
+export const mutations = {
+  book: checked([z.string().meta({ id: 'Guest' }), stay, z.boolean().optional()], (call, guest, options, pays) => guest),
+}`
+  const dev = await startDev(t, source, ['--nodes', '1'])
+  const { page, errors } = await openPage(t, browser, `${dev.url}#perform=open`)
+  await type(page, 'guest', 'Anna')
+  await type(page, 'nights', '2')
+  await shows(page, '#drawer .preview', 'book("Anna", {"nights": 2, "bed": "single"})')
+  await click(page, 'Dry run')
+  await shows(page, '.dry-run', 'would be accepted')
+  assert.deepEqual(errors, [])
+})
+
+test('only a real edit shows its reason, and offers its undo', async (t) => {
+  const { page, errors, url, call } = await openShops(t, '')
   const patch = [{ op: 'replace', path: '/visits', value: 9 }]
+  await call('relay/1', 'pass', [{ type: '(edit)', patch: [], result: { reason: 'forged', undo: patch } }])
+  await click(page, 'forged', '.call .c-result')
+  await shows(page, '#details', /Result[^]*forged/)
+  assert.doesNotMatch(await textOf(page, '#details'), /An operator’s edit|Undo/)
+
   await post(new URL('../nodes/a/rooms/edit', url), { room: 'shop/anna', patch, reason: MARKUP })
   await click(page, MARKUP, '.call .c-result')
   await shows(page, '#details', /Reason: <img src=x>\s+Undo/)
