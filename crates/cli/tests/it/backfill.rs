@@ -228,6 +228,8 @@ fn a_job_gives_up_a_full_room_unless_it_shrinks_it() {
         |length| node.ask(&["each", "users", "write", length, "--where", r#"{"plan": "paid"}"#, "--room", "user/0"]);
     let grown = write("5000").ended_with(3).prints(&["finished: 0 succeeded, 1 rejected, 0 set aside"]);
     grown.says(&["gave up user/1", "--room-bytes-max"]);
+    let reports = node.ask(&["failures", "--room", "user/1", "--json"]).ended_with(0);
+    reports.prints(&[r#""type":"timer""#, r#"write","room":"user/1""#, "--room-bytes-max"]);
     node.ask(&["status"]).prints(&["jobs: 0 open", "has given up the room"]);
     write("3000").ended_with(0).prints(&["finished: 1 succeeded"]);
     assert_eq!(state(&node, "user/1")["notes"], "x".repeat(3000));
