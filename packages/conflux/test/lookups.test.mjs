@@ -283,6 +283,7 @@ describe('inside Node', () => {
       await assert.rejects(site.room('a').perform('use', [name]), { code: 'failed', message })
     await assert.rejects(site.room('a').perform('twice'), { code: 'failed', message })
     await assert.rejects(site.room('a').each('counters', {}, 'add'), { code: 'invalid', message })
+    await assert.rejects(site.room('a').edit([]), { message: /only in the test of a script/ })
     assert.deepEqual(site.rooms(), [])
   })
 

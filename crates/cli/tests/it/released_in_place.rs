@@ -234,7 +234,9 @@ fn cluster_of_fa43cd89_continues_and_has_new_features_only_at_level_8() {
     let upgrade = ["upgrade", &searching, "--dry-run"];
     let import = ["import", &export, "--dry-run"];
     let cancel = ["pending", "--cancel", "none", "--room", "later"];
-    for command in [&import[..], &cancel[..], &upgrade[..]] {
+    let patch = files.write("patch.json", "[]");
+    let edit = ["edit", &patch, "--room", "later", "--reason", "a test"];
+    for command in [&import[..], &cancel[..], &upgrade[..], &edit[..]] {
         nodes[0].ask(command).says(&["needs format level 8"]);
     }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::common::{Node, Ran, TestDir, conflux};
+use crate::common::{Node, Ran, TestDir, conflux, within};
 
 const SHOPS: &str = "
 export const rooms = true
@@ -15,6 +15,9 @@ export const mutations = {
   },
 }
 ";
+
+/// Stores the credit in cents.
+const MIGRATION: &str = "export const version = 2, migrate = ({ credit }) => ({ credit: credit * 100 })";
 
 const PATCH: &str = "[\r\n{\"op\": \"replace\", \"path\": \"/credit\", \"value\": 5}\r\n]\r\n";
 
@@ -84,6 +87,45 @@ fn a_refused_edit_changes_nothing() {
     node.ask(&["perform", "(edit)", PATCH, "\"a test\"", "--room", "anna", "--dry-run"]).ended_with(2);
     node.ask(&["rooms", "--hold", "--prefix", "anna"]).ended_with(0);
     edit(&node, PATCH, &[]).ended_with(1).says(&["never proposed"]);
+    assert_eq!(credit(&node), 1);
+}
+
+#[test]
+fn a_sleeping_room_is_edited_and_a_migration_ends_its_undo() {
+    let place = TestDir::new("edit-sleeping");
+    let node = Node::start(&place.write("app.js", SHOPS), &["--data", &place.path("a"), "--rooms-awake", "1"]);
+    let put_anna_to_sleep = || {
+        node.ask(&["perform", "grant", "1", "--room", "ben", "--timeout", "60s"]).ended_with(0);
+        within(|| match node.ask(&["status"]).stdout {
+            status if status.contains("of which 1 sleep") => Ok(()),
+            status => Err(status),
+        });
+    };
+    node.ask(&["perform", "grant", "1", "--room", "anna"]).ended_with(0);
+    put_anna_to_sleep();
+    let to_zero = PATCH.replace('5', "0");
+    assert_eq!(edit(&node, &to_zero, &["--dry-run"]).ended_with(0).answers()[0]["differences"][0]["before"], "1");
+    let edited = index_of(edit(&node, &to_zero, &[]));
+    put_anna_to_sleep();
+
+    // The migration leaves the written value as it is, and the undo would restore one cent.
+    node.ask(&["upgrade", &place.write("cents.js", [SHOPS, MIGRATION].concat()), "--force"]).ended_with(0);
+    undo(&node, &edited).ended_with(3).says(&["version 2"]);
+    let in_cents = r#"[{"op": "test", "path": "/credit", "value": 200}, {"op": "add", "path": "/n", "value": 1}]"#;
+    conflux(&["edit", "--room", "ben", "--reason", "a test", "--at", &node.at], in_cents).ended_with(0);
+    assert_eq!(credit(&node), 0);
+}
+
+#[test]
+fn an_edit_that_has_left_the_log_is_undone_from_its_output() {
+    let place = TestDir::new("edit-forgotten");
+    let node = Node::start(&place.write("app.js", SHOPS), &["--data", &place.path("a")]);
+    node.ask(&["perform", "grant", "1", "--room", "anna"]).ended_with(0);
+    let output = edit(&node, PATCH, &[]).ended_with(0).answers().remove(0);
+    node.ask(&["purge"]).ended_with(0);
+
+    undo(&node, &output["index"].to_string()).ended_with(1).says(&["no longer in this node's log"]);
+    edit(&node, &output["action"]["action"]["result"]["undo"].to_string(), &[]).ended_with(0);
     assert_eq!(credit(&node), 1);
 }
 
