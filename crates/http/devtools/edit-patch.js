@@ -100,14 +100,14 @@ export function patchPreview(patch) {
   const shift = steps.findIndex(({ op, path }) => op !== 'replace' && /\/\d+$/.test(path))
   /** @param {string} pointer */
   const ownTests = (pointer) => tests.filter(({ path }) => path === pointer)
-  const changes = steps.slice(0, CHANGES_SHOWN).map(({ op, path, value }, nth) => {
+  const changes = steps.slice(0, CHANGES_SHOWN).map(({ op, path, value, json }, nth) => {
     const old = expectedAt(shift >= 0 && nth > shift ? ownTests(path) : tests, path)
     return {
       path: pathText(keysOf(path))
         .slice('state'.length)
         .replace(/\["-"\]$/, '[…]'),
       before: op === 'add' ? null : (textOf(old) ?? '…'),
-      after: textOf(value),
+      after: json ?? textOf(value),
     }
   })
   return h(

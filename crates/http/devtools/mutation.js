@@ -4,7 +4,7 @@ import { code, h } from './dom.js'
 import { callCode, clip, dateTime, json, oneLine, shortIds, spaced } from './values.js'
 
 /**
- * @typedef {{op: string, path: string, value?: any, absent?: boolean}} Operation
+ * @typedef {{op: string, path: string, value?: any, json?: string, absent?: boolean}} Operation
  * @typedef {{type: string, result?: unknown, patch: Operation[]}} MutationAction
  * @typedef {{reason: string, undo: Operation[]}} EditResult
  * @typedef {import('./values.js').PathChange} PathChange
