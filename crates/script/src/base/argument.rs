@@ -11,18 +11,7 @@ const WRITTEN_IN_DIGITS: std::ops::Range<f64> = 18_446_744_073_709_551_616.0..1e
 
 /// Rejects arguments that would not reach the method unchanged.
 pub(crate) fn check(name: &str, arguments: &[Value]) -> Result<(), CallError> {
-    check_with(name, arguments, is_long)
-}
-
-/// Like [`check`], but accepts a long integer that keeps its digits. A state can have one, which an edit must be able to test and
-/// to restore.
-pub(crate) fn check_edit(name: &str, arguments: &[Value]) -> Result<(), CallError> {
-    check_with(name, arguments, |number| is_long(number) && !keeps_digits(number))
-}
-
-fn check_with(name: &str, arguments: &[Value], is_refused: fn(&Number) -> bool) -> Result<(), CallError> {
-    let mut faults =
-        arguments.iter().enumerate().filter_map(|(nth, argument)| Some((nth, fault_in(argument, 0, is_refused)?)));
+    let mut faults = arguments.iter().enumerate().filter_map(|(nth, argument)| Some((nth, fault_in(argument, 0)?)));
     let Some((nth, ArgumentFault { what, path })) = faults.next() else { return Ok(()) };
     let path: String = path.into_iter().rev().collect();
     let at = if path.is_empty() { path } else { format!(" at {path}") };
@@ -48,7 +37,7 @@ enum What {
     Deep,
 }
 
-fn fault_in(value: &Value, depth: usize, is_refused: fn(&Number) -> bool) -> Option<ArgumentFault> {
+fn fault_in(value: &Value, depth: usize) -> Option<ArgumentFault> {
     let of = |what| Some(ArgumentFault { what, path: Vec::new() });
     let inside = |step: String, mut fault: ArgumentFault| {
         // The path to a value that is too deep would be too long to help.
@@ -61,13 +50,13 @@ fn fault_in(value: &Value, depth: usize, is_refused: fn(&Number) -> bool) -> Opt
         Value::Array(_) | Value::Object(_) if depth == DEPTH_MAX => of(What::Deep),
         Value::Array(items) => {
             let mut items = items.iter().enumerate();
-            items.find_map(|(nth, item)| Some(inside(format!("[{nth}]"), fault_in(item, depth + 1, is_refused)?)))
+            items.find_map(|(nth, item)| Some(inside(format!("[{nth}]"), fault_in(item, depth + 1)?)))
         }
         Value::Object(entries) => {
             let mut entries = entries.iter();
-            entries.find_map(|(name, item)| Some(inside(format!("[{name:?}]"), fault_in(item, depth + 1, is_refused)?)))
+            entries.find_map(|(name, item)| Some(inside(format!("[{name:?}]"), fault_in(item, depth + 1)?)))
         }
-        Value::Number(number) if is_refused(number) => of(What::Long(number.to_string())),
+        Value::Number(number) if is_long(number) => of(What::Long(number.to_string())),
         Value::Number(_) | Value::Null | Value::Bool(_) | Value::String(_) => None,
     }
 }
@@ -94,12 +83,6 @@ fn is_long(number: &Number) -> bool {
         (None, Some(float)) => WRITTEN_IN_DIGITS.contains(&float.abs()),
         (None, None) => false,
     }
-}
-
-/// Returns whether JavaScript prints an integer as it was written. The digits of one beyond 64 bits are no longer known.
-fn keeps_digits(number: &Number) -> bool {
-    let Some(float) = number.as_f64() else { return false };
-    !number.is_f64() && ryu_js::Buffer::new().format_finite(float) == number.to_string()
 }
 
 #[cfg(test)]
@@ -129,17 +112,6 @@ mod tests {
         }
         let deep = check_text(r#"{"order":{"lines":[1,{"id":1097452337651531801}]}}"#).unwrap_err();
         assert!(deep.contains(r#"1097452337651531801 at ["order"]["lines"][1]["id"]: "#), "{deep}");
-    }
-
-    #[test]
-    fn an_edit_may_have_a_long_integer_that_keeps_its_digits() {
-        let is_accepted = |number: &str| check_edit("(edit)", &[serde_json::from_str(number).unwrap()]).is_ok();
-        for good in ["7", "1152921504606847000", "-1000000000000000000", "1e300"] {
-            assert!(is_accepted(good), "{good}");
-        }
-        for bad in ["9007199254740993", "1152921504606846976", "89014103211118510720"] {
-            assert!(!is_accepted(bad), "{bad}");
-        }
     }
 
     #[test]

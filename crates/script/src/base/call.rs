@@ -191,11 +191,7 @@ impl Payload for Method {
 
     /// Rejects numbers that JavaScript would change, and values that nest too deeply.
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
-        if name == mutation::EDIT {
-            argument::check_edit(name, &arguments)?;
-        } else {
-            argument::check(name, &arguments)?;
-        }
+        argument::check(name, &arguments)?;
         Ok(Method::new(name, arguments))
     }
 }
