@@ -48,7 +48,8 @@ const trace = {
   // Errors of the engine have a message of their own.
   get message() {
     const message = getOwnPropertyDescriptor(trace.error, 'message')?.value;
-    return typeof message === 'string' ? message : '';
+    // Rust cannot read a lone surrogate, and takes a message that it cannot read for a stack overflow.
+    return typeof message === 'string' ? message.toWellFormed() : '';
   },
   get text() {
     const { sites } = trace;

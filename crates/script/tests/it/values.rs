@@ -189,6 +189,12 @@ fn methods_reject_by_calling_reject_or_returning_errors() {
 }
 
 #[test]
+fn an_error_with_a_lone_surrogate_can_be_caught() {
+    let container = script(r"() => { try { throw new Error('a\ud83d') } catch {} }", "s => s");
+    assert!(matches!(go(&container), Decision::Nothing));
+}
+
+#[test]
 fn a_primitive_state_must_be_returned() {
     let text = "export const initialState = 5\nexport const methods = { go: () => 1 }\nexport const reduce = () => {}";
     let failure = failure(go(&ScriptContainer::from_source("t.js", text).unwrap()));
