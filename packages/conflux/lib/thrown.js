@@ -10,7 +10,10 @@ const { isError, textOf, thrownText } = require('./error')
 const TEXT_LENGTH_MAX = 4000
 
 /** Matches the name of the error in a report's message. In a container's message, the function's name comes first. */
-const ERROR_NAME = /^(?:[^:\n]+: )??(\w*Error): /
+const ERROR_NAME = /^(?:room "(?:[^"\\]|\\.)*": )?(?:[^:\n]+: )??(\w*Error): /
+
+/** Matches a name such as `PaymentDeclined`. It is tried second, because a function may have such a name, too. */
+const OTHER_NAME = /^(?:room "(?:[^"\\]|\\.)*": )?(?:[^:\n]+: )??([A-Z]\w*): /
 
 /** Matches a frame with a location. The groups are its function, its file, its line and its column. */
 const FRAME = /^(?:(.*?) \()?(.+?):(\d+)(?::(\d+))?\)?$/
@@ -117,7 +120,7 @@ function engineFrame(text) {
  * @param {{ message: string, stack: string | null }} report
  */
 function errorOfReport({ message, stack }) {
-  const [prefix = '', name = 'Error'] = ERROR_NAME.exec(message) ?? []
+  const [prefix = '', name = 'Error'] = ERROR_NAME.exec(message) ?? OTHER_NAME.exec(message) ?? []
   const error = new Error(message.slice(prefix.length))
   Object.defineProperty(error, 'name', { value: name, writable: true, configurable: true })
   // A parser would take further lines of the message for frames.

@@ -186,6 +186,12 @@ test('a report describes thrown objects, and causes of any type', () => {
 test("a container's report becomes an error with its own name", () => {
   const error = errorOfReport({ message: 'buy: TypeError: no cart', stack: 'buy (src/app.ts:3)' })
   assert.equal(error.stack, 'TypeError: no cart\n    at buy (./src/app.ts:3:1)')
+  for (const [message, head] of [
+    ['buy: PaymentDeclined: no funds', 'PaymentDeclined: no funds'],
+    ['Buy: TypeError: no cart', 'TypeError: no cart'],
+    ['room "stock/a:7": take: TypeError: no cart', 'TypeError: no cart'],
+  ])
+    assert.equal(errorOfReport({ message, stack: null }).stack, head)
 })
 
 test('a value whose properties throw is still described', () => {
