@@ -2,11 +2,20 @@
 import { execFileSync } from 'node:child_process'
 import fs from 'node:fs'
 
-for (const project of ['poker', 'drill', 'tenants', 'second'])
-  fs.rmSync(project, { recursive: true, force: true })
-execFileSync('npx', ['--no', 'conflux', 'init', 'poker'])
-// `npm ci` makes other requests than `npm install`, and the machines need those in the cache.
-for (const command of [['install', '--package-lock-only'], ['ci']]) {
-  execFileSync('npm', [...command, '--no-audit', '--no-fund', '--silent'], { cwd: 'poker', stdio: 'inherit' })
+const COPIES = ['drill', 'tenants', 'second', 'failure']
+
+function install(project, ...packages) {
+  // `npm ci` makes other requests than `npm install`, and the machines need those in the cache.
+  for (const command of [['install', '--package-lock-only', ...packages], ['ci']]) {
+    execFileSync('npm', [...command, '--no-audit', '--no-fund', '--silent'], {
+      cwd: project,
+      stdio: 'inherit',
+    })
+  }
 }
-for (const copy of ['drill', 'tenants', 'second']) execFileSync('cp', ['-a', 'poker', copy])
+
+for (const project of ['poker', ...COPIES]) fs.rmSync(project, { recursive: true, force: true })
+execFileSync('npx', ['--no', 'conflux', 'init', 'poker'])
+install('poker')
+for (const copy of COPIES) execFileSync('cp', ['-a', 'poker', copy])
+install('failure', '@sentry/node')

@@ -1,5 +1,5 @@
 // Plays an operator's worst week on three machines, with the commands of docs/operating/when-something-is-wrong.md.
-// `drill-tenants.test.js` has two more days.
+// `drill-tenants.test.js` and `drill-failure.test.js` have further days.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import http from 'node:http'
