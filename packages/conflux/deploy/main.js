@@ -100,6 +100,14 @@ exit $status`
 /** The commands of the program whose output has users' data. */
 const PRINT_DATA = new Set(['state', 'provisional', 'sql', 'log', 'diff', 'import', 'failures', 'edit'])
 
+/**
+ * Rewrites the command that undoes an edit. On this computer, the original would reach a local node.
+ *
+ * @param {string} errors
+ */
+const withUndoByDeploy = (errors) =>
+  errors.replace(/^(to undo the edit:) conflux /m, '$1 npm run deploy -- run ')
+
 /** Runs the program on the first machine that answers. @param {Task} task @param {string[]} words @returns {Promise<number>} */
 async function runProgram({ machines: [first, ...others], ...rest }, words) {
   const file = await fileToSend(words)
@@ -110,7 +118,7 @@ async function runProgram({ machines: [first, ...others], ...rest }, words) {
     if (file !== undefined) await send(first, file)
     const script = programScript(file === undefined ? words : words.with(file.position, file.remote))
     const { status, stdout, errors } = await reminding(first.id, () => first.attempt(script, false))
-    process.stderr.write(shown(errors))
+    process.stderr.write(shown(withUndoByDeploy(errors)))
     if (PRINT_DATA.has(words[0])) ignoreOutputInGit()
     process.stdout.write(shown(stdout))
     if (file !== undefined) await takeBack(first, file)
