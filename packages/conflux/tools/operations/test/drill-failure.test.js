@@ -207,14 +207,14 @@ step("a patch from the operator's computer lets the mutation succeed", async () 
   write('patch.json', JSON.stringify(renaming('Cher', 'Cher Wang')))
   const edit = ['run', 'edit', '--room', ROOM, '--reason', "Cher's ticket", 'patch.json']
   assert.match(await deploy(0, ...edit, '--dry-run'), /Cher Wang/)
-  const [, index] = /edit --undo (\d+)/.exec(await deploy(0, ...edit))
+  const [, undo] = /npm run deploy -- (.* --reason) TEXT$/m.exec(await deploy(0, ...edit))
   await userIsNamed('Cher Wang')
   await user.control('button', 'Reveal').click()
   await user.shows('[role=status]', /The average is 3/)
 
   // The patch tests the old name.
   await deploy(3, ...edit)
-  await deploy(0, 'run', 'edit', '--undo', index, '--reason', 'wrong user')
+  await deploy(0, ...undo.split(' '), 'wrong user')
   await userIsNamed('Cher')
   await user.close()
 })
@@ -229,11 +229,20 @@ step('the log has the reason of each edit, and Sentry has no other event', async
   )
 })
 
-step('the devtools continue on another machine when theirs fails', async () => {
+step('the devtools outlast the loss of their machine, and a restart of the other nodes', async () => {
   const devtools = await openDevtools()
   await devtools.shows('#header', /Node a\b/)
   await machines[0].powerOff()
   await devtools.shows('#header', /Node [bc]\b/)
+
+  // Each node has a new token after that.
+  await Promise.all(machines.slice(1).map((machine) => machine.run('systemctl restart conflux')))
+  await until('the tables', async () => (await devtools.post('/sql', { sql: 'select * from players' })).ok)
   await openRow(devtools)
   await devtools.close()
+})
+
+step('the id still leads to the user after every node has lost its reports', async () => {
+  const [logged] = await until('the failure', () => ask('failures', failureId, '--json'), 30)
+  assert.deepEqual([logged.room, logged.caller], [ROOM, report.caller])
 })
