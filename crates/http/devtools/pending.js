@@ -6,7 +6,7 @@ import { leader } from './cluster.js'
 import { badge, button, card, code, debounce, h, input, muted, notice, patch, table } from './dom.js'
 import { filterChip, roomLink } from './filters.js'
 import { dueBadge, effectTotals } from './schedule.js'
-import { clip, count, dateTime, json, jsonText, plural, shortIds } from './values.js'
+import { clip, count, dateTime, json, jsonText, plural, shortIds, spaced } from './values.js'
 
 /**
  * @typedef {object} Item
@@ -51,7 +51,7 @@ const roomColumn = (label) => (hasRooms() ? [label] : [])
  * @param {Item} item
  */
 const callCell = (name, { id, args }) => [
-  code([h('strong', null, name), ' ', jsonText(clip(shortIds(args), 60))]),
+  code([h('strong', null, name), ' ', jsonText(clip(shortIds(spaced(args)), 60))]),
   id !== null && h('p', { class: 'muted effect-id' }, code(clip(shortIds(id), 80))),
 ]
 
@@ -269,6 +269,8 @@ export function mount(root) {
   const refresh = poll(
     root,
     async (api) => {
+      // The vitals say whether the container has rooms, on which the lists and their columns depend.
+      if (app.vitals === null) return
       const asked = JSON.stringify(query())
       const earlier = wanted === 'continue' && list?.next ? list : null
       const loads = wanted !== null || refreshesItself()
@@ -289,4 +291,9 @@ export function mount(root) {
     { every: 3000, on: ['room'], errors },
   )
   subscribe(['index'], draw)
+  let hadVitals = false
+  subscribe(['vitals'], () => {
+    if (!hadVitals) refresh()
+    hadVitals = app.vitals !== null
+  })
 }

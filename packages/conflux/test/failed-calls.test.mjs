@@ -32,6 +32,7 @@ export const rooms = {
   item: {
     initialState: { sum: 0 },
     tables: { items: { from: '', columns: { sum: 'integer' } } },
+    views: { sum: ({ state }: any) => state.sum },
     mutations: { add({ state }: any) { state.sum += 1 } },
     internalMutations: { price(context: any) { sum(context) } },
   },
