@@ -415,6 +415,12 @@ export function mount(root) {
   )
   poll(root, addOldValues, { every: 200 })
   setPaused(false)
+  subscribe(['search'], () => {
+    if (app.search === '') return
+    search.value = app.search
+    update({ search: '' })
+    reload()
+  })
   subscribe(['caller'], () => {
     if (isTyping) return
     caller.value = app.caller

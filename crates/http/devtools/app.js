@@ -42,6 +42,7 @@
  * @property {number | null} index The index that the page shows; `null` for the live state.
  * @property {string | null} room The room that the page shows; `null` for all rooms.
  * @property {string} caller The caller whose calls and failures the page lists; empty for all callers.
+ * @property {string} search A text for which the Actions tab is asked to search. The tab empties it.
  * @property {string} failure The text by which the Functions tab searches for a failure's id; empty for none.
  * @property {Edit[]} edits The what-if edits, sorted by index.
  * @property {Edit[]} offered The replacements of a link, which run only after an `admin` accepts them.
@@ -69,6 +70,7 @@ export const app = {
   index: null,
   room: null,
   caller: '',
+  search: '',
   failure: '',
   edits: [],
   offered: [],

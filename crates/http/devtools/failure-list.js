@@ -48,7 +48,12 @@ const entryOf = ({ id, time_ms: time, node, type, function: name, room, caller, 
         ['Caller', caller !== null && callerLink(caller, { tab: 'functions' })],
         ['Node', node],
       ]),
-      h('pre', { class: 'block' }, message, stack && h('span', { class: 'muted' }, `\n${stack.replace(/^/gm, '  at ')}`)),
+      h(
+        'pre',
+        { class: 'block' },
+        message,
+        stack && h('span', { class: 'muted' }, `\n${stack.replace(/^/gm, '  at ')}`),
+      ),
     ),
   )
 

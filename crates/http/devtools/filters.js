@@ -47,6 +47,20 @@ export const callerLink = (id, options = {}) => filterLink('caller', id, options
 export const roomLink = (name, options = {}) => filterLink('room', name, options)
 
 /**
+ * Shows the id of an account. A click searches the calls for it, because the caller has a prefix that the page does not know.
+ *
+ * @param {string} id
+ */
+export function accountLink(id) {
+  /** @param {MouseEvent} event */
+  function apply(event) {
+    event.stopPropagation()
+    update({ tab: 'actions', selected: null, room: null, caller: '', search: id })
+  }
+  return button(clip(id, 120), apply, { class: 'link filter', title: `Search the calls for ${id}` })
+}
+
+/**
  * Shows a filter that applies, with a button that removes it.
  *
  * @param {string} label

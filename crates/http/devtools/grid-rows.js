@@ -3,7 +3,7 @@
 
 import { hasRooms, update } from './app.js'
 import { button, fill, h } from './dom.js'
-import { callerLink, roomLink } from './filters.js'
+import { accountLink, roomLink } from './filters.js'
 import { USERS, placeOf } from './grid-sources.js'
 import { isNumeric } from './grid-sql.js'
 import { pathText } from './tree.js'
@@ -61,7 +61,7 @@ function textOf({ type }, value) {
 function linkOf(source, { name }, value) {
   if (typeof value !== 'string') return null
   if (name === 'room') return roomLink(value, { isTabStop: false })
-  return source === USERS && name === 'id' ? callerLink(value) : null
+  return source === USERS && name === 'id' ? accountLink(value) : null
 }
 
 /**

@@ -42,8 +42,8 @@ export const USERS = {
   name: '(users)',
   sql: `(select room, model, id, ${USER_FIELDS.map(userField).join(', ')} from auth as account where model = ${USER_MODEL} and field = 'id')`,
   columns: [
-    { name: 'id', type: 'text' },
     ...USER_FIELDS,
+    { name: 'id', type: 'text' },
     ROOM,
     { name: 'model', type: 'text', isHidden: true },
   ],

@@ -142,10 +142,15 @@ test('a person sorts, filters and pages, finds a user, and cancels a statement',
 
   await click(page, 'Tables', '[role=tab]')
   await click(page, 'Users')
-  await shows(page, ROWS, /u1\s+<img src=x onerror=alert\(1\)>\s+anna@example.com\s+true/)
+  await shows(page, ROWS, /<img src=x onerror=alert\(1\)>\s+anna@example.com\s+true\s+null\s+u1/)
   assert.doesNotMatch(await textOf(page, '#panel-tables'), /a secret/)
   await click(page, 'Open state.records.person.u1')
   await shows(page, '.value-text', 'anna@example.com')
+  await click(page, 'Tables', '[role=tab]')
+  await dev.perform({ room: 'shop/a', method: 'line', args: [['anna']], caller: 'login:u1' })
+  await click(page, 'u1', `${ROWS} button.link`)
+  await shows(page, '.c-caller', 'login:u1')
+  await shows(page, '.footer', /^2 calls/)
   await click(page, 'Tables', '[role=tab]')
 
   await type(
