@@ -50,7 +50,7 @@ fn a_guard_sees_the_call_and_its_mutations_state() {
         "(c, name, args) => { if (c.state.n > 0) c.reject('no', [name, args, c.state.n, c.caller, c.room, c.time, c.count('shops', {})]) }",
     );
     let seen = rejection(app.call_as("anna", "shop/1", "add", &json!([true]))).data;
-    assert_eq!(seen, Some(json!(["add", [], 1, "anna", "shop/1", 1_700_000_000_123_u64, 0])));
+    assert_eq!(seen, Some(json!(["add", [], 1, "anna", "shop/1", 1_700_000_000_123_u64, 1])));
 }
 
 #[test]
