@@ -306,9 +306,9 @@ fn a_done_that_would_change_a_full_room_ends_its_job() {
 /// Starts 128 jobs, which set `anna` aside for this reason, and pass their last room.
 fn shop_with_waiting_jobs(mood: &str, refusal: &StepRefusal) -> Shop {
     let mut shop = Shop::with(&[("anna", mood)]);
-    for _ in 0..128 {
-        action(shop.app.call("shop", "start", &json!(["notify", ["old"]])));
-    }
+    // All calls of these tests have the same seed, so the first id is left for a later job.
+    let each = "c.each('follows', { other: 'shop' }, 'notify', ['old'], { done: 'report' })";
+    action(shop.evaluate("shop", &format!("c.uuid(), void Array.from({{ length: 128 }}, () => {each})")));
     for job in shop.jobs() {
         shop.decide([(job.method)(0, Some(refusal)), (job.method)(1, None)]);
     }
