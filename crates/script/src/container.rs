@@ -49,8 +49,8 @@ pub struct ScriptContainer {
     options: Options,
     initial: ScriptState,
     earlier_codes: Vec<Digest>,
-    /// The script that an earlier release made of the same source files, if that is another one.
-    former: Option<Arc<Sources>>,
+    /// The other scripts that earlier releases made of the same source files.
+    formers: Vec<Arc<Sources>>,
     /// The directory prefixed to file names in messages.
     shown: PathBuf,
     check: Option<DevelopmentCheck>,
@@ -195,13 +195,18 @@ impl ScriptContainer {
     pub fn formerly_bundled_as(self, text: &str) -> ScriptContainer {
         let name = self.sources.entry();
         let former = Sources::in_memory(name, [(name.to_owned(), Arc::from(text))]);
-        former.set_has_rooms(self.engine.script.has_rooms);
+        let script = &self.engine.script;
+        former.set_has_rooms(script.has_rooms);
+        former.set_has_mutations(script.has_mutations);
+        former.set_has_guard(script.kinds.iter().any(|kind| kind.has_guard));
         self.with_former(Arc::new(former))
     }
 
     fn with_former(mut self, former: Arc<Sources>) -> ScriptContainer {
-        self.earlier_codes = [self.sources.earlier_digests(), former.earlier_digests(), vec![former.digest()]].concat();
-        ScriptContainer { former: Some(former), ..self }
+        self.earlier_codes.extend(former.earlier_digests());
+        self.earlier_codes.push(former.digest());
+        self.formers.push(former);
+        self
     }
 
     /// Loads sources for the data of an earlier release.
@@ -242,8 +247,8 @@ impl ScriptContainer {
     pub fn another(&self) -> Result<ScriptContainer, ScriptError> {
         let again = Self::new(Arc::new(self.sources.copy()), self.options.clone(), self.shown.clone())?;
         let earlier_codes = self.earlier_codes.clone();
-        let former = self.former.clone();
-        Ok(ScriptContainer { edition: self.edition.clone(), earlier_codes, former, ..again })
+        let formers = self.formers.clone();
+        Ok(ScriptContainer { edition: self.edition.clone(), earlier_codes, formers, ..again })
     }
 
     fn new(sources: Arc<Sources>, options: Options, shown: PathBuf) -> Result<ScriptContainer, ScriptError> {
@@ -268,7 +273,7 @@ impl ScriptContainer {
             options,
             initial,
             earlier_codes,
-            former: None,
+            formers: Vec::new(),
             shown,
             check,
             edition: None,
@@ -396,7 +401,10 @@ impl Runtime<Self> for ScriptContainer {
         if version != self.version() || !self.earlier_codes.contains(&code) {
             return None;
         }
-        match self.former.as_ref().filter(|_| !self.sources.earlier_digests().contains(&code)) {
+        let has_code = |former: &&Arc<Sources>| former.digest() == code || former.earlier_digests().contains(&code);
+        let is_own = self.sources.earlier_digests().contains(&code);
+        let former = if is_own { None } else { self.formers.iter().find(has_code) };
+        match former {
             Some(former) if former.digest() == code => Some(self.earlier(former.copy())),
             Some(former) => Some(self.earlier(former.with_earlier_rules(code))),
             None => (self.sources.rules() != RULES).then(|| self.earlier(self.sources.with_earlier_rules(code))),

@@ -17,6 +17,9 @@ pub(crate) struct Bundle {
     pub(crate) text: String,
     /// The script that release 0.1.11 made of the same files, if that differs from `text`.
     pub(crate) former: Option<String>,
+    /// The script that the releases up to 0.1.14 made, if that differs. It lacks the line breaks that keep stacks exact.
+    #[serde(default)]
+    pub(crate) joined: Option<String>,
     /// Whether `text` has a contract. The bundler of an earlier release does not say.
     #[serde(default)]
     pub(crate) has_contract: bool,

@@ -53,12 +53,13 @@ impl ScriptFactory {
             return Err(Refusal::new(format!("{}: {message}", path.display())));
         }
         // `plain` is the script as it runs without a bundler, if it can.
-        let of_bundle = |Bundle { name, text, former, has_contract, files, lookups },
+        let of_bundle = |Bundle { name, text, former, joined, has_contract, files, lookups },
                          plain: Option<&ScriptContainer>| {
             let mut script = ScriptContainer::of_bundle(path, &name, &text, options.clone()).map_err(Refusal::new)?;
             // A restart deploys a script only if it counts as new, and the cluster must get the first contract.
             if !has_contract {
-                script = former.into_iter().fold(script, |script, text| script.formerly_bundled_as(&text));
+                script =
+                    former.into_iter().chain(joined).fold(script, |script, text| script.formerly_bundled_as(&text));
                 script = plain.into_iter().fold(script, ScriptContainer::formerly);
             }
             Ok((script, files, lookups))
