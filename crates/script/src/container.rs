@@ -74,6 +74,14 @@ fn shown_path(directory: &Path, name: &str) -> String {
     holder.as_deref().unwrap_or(directory).join(name).display().to_string()
 }
 
+/// Returns the path from the working directory to the directory of a file, or `None` if the file is outside.
+fn folder_of(file: &Path) -> Option<String> {
+    let working = Path::new(".").canonicalize().ok()?;
+    let file = file.canonicalize().ok()?;
+    let folder = file.parent()?.strip_prefix(working).ok()?;
+    Some(folder.to_str()?.replace(std::path::MAIN_SEPARATOR, "/"))
+}
+
 impl ScriptContainer {
     /// Loads a file and its imports with the default limits.
     ///
@@ -118,7 +126,8 @@ impl ScriptContainer {
         Self::of_files(Sources::in_memory(name, [(name.to_owned(), Arc::from(text))]), path, options)
     }
 
-    fn of_files(sources: Sources, path: &Path, options: Options) -> Result<ScriptContainer, ScriptError> {
+    fn of_files(mut sources: Sources, path: &Path, options: Options) -> Result<ScriptContainer, ScriptError> {
+        sources.folder = folder_of(path).unwrap_or_default();
         Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())
     }
 
@@ -194,7 +203,8 @@ impl ScriptContainer {
     #[must_use]
     pub fn formerly_bundled_as(self, text: &str) -> ScriptContainer {
         let name = self.sources.entry();
-        let former = Sources::in_memory(name, [(name.to_owned(), Arc::from(text))]);
+        let mut former = Sources::in_memory(name, [(name.to_owned(), Arc::from(text))]);
+        former.folder.clone_from(&self.sources.folder);
         let script = &self.engine.script;
         former.set_has_rooms(script.has_rooms);
         former.set_has_mutations(script.has_mutations);
@@ -308,8 +318,13 @@ impl ScriptContainer {
     /// # Errors
     /// Same as [`load`](Self::load). Also fails if the bytes are not in that format.
     pub fn of_history(edition: &[u8], options: Options) -> Result<ScriptContainer, ScriptError> {
-        let sources = Sources::of_edition(edition)
+        Self::of_history_in("", edition, options)
+    }
+
+    fn of_history_in(folder: &str, edition: &[u8], options: Options) -> Result<ScriptContainer, ScriptError> {
+        let mut sources = Sources::of_edition(edition)
             .map_err(|error| ScriptError::Unreadable { path: "the edition".into(), message: error.to_string() })?;
+        sources.folder = folder.into();
         let mut script = Self::new(Arc::new(sources), options, PathBuf::new())?;
         if script.sources.is_new_edition {
             return script.with_editions();
@@ -546,7 +561,8 @@ impl Container for ScriptContainer {
         if self.edition.is_none() {
             return Err("this program can only run the files that it was started with".into());
         }
-        let new = Self::of_history(edition, self.options.clone()).map_err(|error| error.to_string())?;
+        let new = Self::of_history_in(&self.sources.folder, edition, self.options.clone())
+            .map_err(|error| error.to_string())?;
         // The leader's trial uses the stored rules, under which a guard that cannot run is only a helper.
         if new.sources.is_new_edition
             && let Some(mistake) = new.mistake_beyond(self)
@@ -707,7 +723,7 @@ impl Container for ScriptContainer {
         for (nth, (decision, call)) in decisions.iter().zip(&calls).enumerate() {
             if let Decision::Failed(failure) = decision {
                 let function = self.engine.script.name_of_call(state.tree(), &call.method);
-                failure_log::report_call(nth, failure.clone(), function, None, self.engine.code);
+                failure_log::report_call(nth, failure.clone(), function, None, self.engine.reporter());
             }
         }
         Decided { decisions, damaged: false }

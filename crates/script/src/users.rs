@@ -176,7 +176,7 @@ impl ViewHeap {
         let failed = |reason, failure| {
             viewer.record_reason(reason);
             let failure = placed(failure, place);
-            failure_log::report(&failure, engine.code);
+            failure_log::report(&failure, engine.reporter());
             ViewError::Failed(failure)
         };
         let viewed = result.map_err(|cut| {

@@ -19,6 +19,14 @@ struct Stack {
     text: String,
 }
 
+/// The script that has failed.
+#[derive(Clone, Copy)]
+pub(crate) struct Reporter<'a> {
+    pub(crate) code: Digest,
+    /// The directory of its entry file, as seen from the working directory.
+    pub(crate) folder: &'a str,
+}
+
 /// The facts about the batch or the view that runs on this thread.
 struct Running {
     /// The stack of the last error, until it is assigned to a call.
@@ -66,29 +74,42 @@ pub(crate) fn replace_visited(room: Option<RoomName>) -> Option<RoomName> {
     RUNNING.with_borrow_mut(|running| std::mem::replace(&mut running.visited, room))
 }
 
-/// Reports the failure of the view that this thread has just run. `code` identifies the script.
-pub(crate) fn report(failure: &Failure, code: Digest) {
+/// Reports the failure of the view that this thread has just run.
+pub(crate) fn report(failure: &Failure, script: Reporter<'_>) {
     assign_stack(0);
     publish(
         FailureNote { nth: 0, failure: failure.clone(), function: None, room: None, stack: None, is_rejection: false },
-        code,
+        script,
     );
 }
 
 /// Reports the failure of the `nth` call of the batch, which has run `function`. `room` is set for the step of a job.
-pub(crate) fn report_call(nth: usize, failure: Failure, function: String, room: Option<RoomName>, code: Digest) {
-    publish(FailureNote { nth, failure, function: Some(function), room, stack: None, is_rejection: false }, code);
+pub(crate) fn report_call(
+    nth: usize,
+    failure: Failure,
+    function: String,
+    room: Option<RoomName>,
+    script: Reporter<'_>,
+) {
+    publish(FailureNote { nth, failure, function: Some(function), room, stack: None, is_rejection: false }, script);
 }
 
 /// Adds the stack to a note, and passes the note on. The field `frames` of the event has one frame on each line.
-fn publish(mut note: FailureNote, code: Digest) {
+fn publish(mut note: FailureNote, script: Reporter<'_>) {
     let at = note.failure.at.as_deref().unwrap_or_default();
     let stack = RUNNING.with_borrow_mut(|running| running.by_call.remove(&note.nth));
     // A stack with another location is that of an error which has not ended the call.
     let stack = stack.filter(|stack| stack.place == at);
-    note.stack = stack.map(|stack| Vec::from_iter(source_location::frames(&stack.text)).join("\n"));
+    let frames_in = |folder: &str| {
+        stack.as_ref().map(|stack| Vec::from_iter(source_location::frames(&stack.text, folder)).join("\n"))
+    };
+    let location = note.failure.at.as_deref().map(|place| source_location::in_folder(script.folder, place));
+    note.stack = frames_in(script.folder).or(location);
     if !conflux_core::on_copy::is_active() {
-        let frames = note.stack.as_deref().unwrap_or_default();
+        // The tools look for the files beside the entry file.
+        let frames = frames_in("").unwrap_or_default();
+        let frames = frames.as_str();
+        let code = script.code;
         tracing::debug!(target: "conflux_script::failure", at, frames, script_code = %code, "{}", note.failure.message);
     }
     failure_notes::add(note);

@@ -8,13 +8,24 @@ pub(crate) fn of_stack(stack: &str) -> Option<String> {
     stack.lines().filter_map(of_frame).min_by_key(|place| place.starts_with("node_modules/"))
 }
 
-/// Returns the frames in the user's files, innermost first, each as `append (words.js:3)`.
-pub(crate) fn frames(stack: &str) -> impl Iterator<Item = String> {
-    stack.lines().filter_map(|frame| {
-        let place = of_frame(frame)?;
+/// Returns the frames in the user's files, innermost first, each as `append (FOLDER/words.js:3)`.
+pub(crate) fn frames(stack: &str, folder: &str) -> impl Iterator<Item = String> {
+    stack.lines().filter_map(move |frame| {
+        let place = in_folder(folder, &of_frame(frame)?);
         let function = frame.trim().strip_prefix("at ")?.rsplit_once(" (").map_or("<anonymous>", |(name, _)| name);
         Some(format!("{function} ({place})"))
     })
+}
+
+/// Puts the entry file's folder in front of a location. The locations in packages already start at the project's root.
+pub(crate) fn in_folder(mut folder: &str, mut place: &str) -> String {
+    while !folder.is_empty()
+        && let Some(rest) = place.strip_prefix("../")
+    {
+        folder = folder.rsplit_once('/').map_or("", |(parent, _)| parent);
+        place = rest;
+    }
+    if folder.is_empty() || place.starts_with("node_modules/") { place.to_owned() } else { format!("{folder}/{place}") }
 }
 
 /// Returns the `file:line` of a stack frame such as `at append (words.js:3:20)` or `at words.js:3:20`, or `None` if it
@@ -38,7 +49,16 @@ fn of_frame(frame: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::of_stack;
+    use super::{in_folder, of_stack};
+
+    #[test]
+    fn a_location_is_seen_from_above_the_folder() {
+        assert_eq!(in_folder("", "../a.ts:1"), "../a.ts:1");
+        assert_eq!(in_folder("src", "a.ts:1"), "src/a.ts:1");
+        assert_eq!(in_folder("src/app", "../lib/a.ts:1"), "src/lib/a.ts:1");
+        assert_eq!(in_folder("src", "../../a.ts:1"), "../a.ts:1");
+        assert_eq!(in_folder("src", "node_modules/a/b.js:1"), "node_modules/a/b.js:1");
+    }
 
     #[test]
     fn the_location_is_the_first_user_frame() {

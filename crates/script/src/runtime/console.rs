@@ -91,7 +91,7 @@ impl Console {
             }
             "trace" => {
                 let title = if text.is_empty() { "Trace".into() } else { format!("Trace: {text}") };
-                let frames = source_location::frames(stack).map(|frame| format!("\n    at {frame}"));
+                let frames = source_location::frames(stack, "").map(|frame| format!("\n    at {frame}"));
                 self.log(INFORMATION, &String::from_iter([title].into_iter().chain(frames)), stack);
             }
             "group" | "groupCollapsed" => {

@@ -88,6 +88,10 @@ impl SharedHeap {
         })
     }
 
+    pub(crate) fn reporter(&self) -> failure_log::Reporter<'_> {
+        failure_log::Reporter { code: self.code, folder: &self.sources.folder }
+    }
+
     /// Runs the methods of at least one call, in order, and applies their actions. Stops early when the time is used up
     /// or the batch's size limit is reached. A heap with `HeapPurpose::Comparison` also stops at the first limit that
     /// is hit.
@@ -225,7 +229,7 @@ impl SharedHeap {
                 match std::mem::replace(last, action) {
                     _ if self.purpose == HeapPurpose::Comparison => {}
                     Decision::Failed(failure) => {
-                        failure_log::report_call(at.first, failure, function, visited, self.code)
+                        failure_log::report_call(at.first, failure, function, visited, self.reporter())
                     }
                     _ => failure_notes::add_rejection(at.first, function),
                 }

@@ -34,6 +34,9 @@ const ENDINGS: [&str; 6] = ["", ".js", ".mjs", ".cjs", ".json", "/index.js"];
 pub(crate) struct Sources {
     /// The directory to read files from, or `None` if only those in `texts` exist.
     root: Option<PathBuf>,
+    /// The entry file's directory as seen from the working directory, such as `src`, or an empty text. Only this node's reports
+    /// have it, so it is no part of the digest.
+    pub(crate) folder: String,
     entry: String,
     texts: Mutex<BTreeMap<String, Text>>,
     /// The files with their spread syntax rewritten into function calls, which QuickJS runs instead of the originals.
@@ -115,6 +118,7 @@ impl Sources {
         let texts = texts.into_iter().map(|(name, text)| (name, Text::new(&text))).collect();
         Sources {
             root: None,
+            folder: String::new(),
             entry: entry.into(),
             texts: Mutex::new(texts),
             rewritten: Arc::default(),
@@ -132,6 +136,7 @@ impl Sources {
     pub(crate) fn copy(&self) -> Sources {
         Sources {
             root: None,
+            folder: self.folder.clone(),
             entry: self.entry.clone(),
             texts: Mutex::new(self.texts().clone()),
             rewritten: self.rewritten.clone(),
