@@ -226,7 +226,7 @@ test('the keyboard alone performs, inspects and travels', async (t) => {
   await shows(page, `${ITEM}[aria-level="3"]`, 'anna')
   await press('ArrowRight')
   // The open nodes and the focus survive a change of the state.
-  await page.evaluate(() => (location.hash = 'tab=state'))
+  await page.evaluate(() => (location.hash = 'tab=state&path=["accounts","anna"]'))
   await shows(page, `${ITEM}:focus`, /anna\s+\{"balance": 12\}/)
   assert.deepEqual(errors, [])
 })
