@@ -119,7 +119,8 @@ export const internalMutations = {
   },
 
   stock({ state, count }, price, earlier) {
-    if (count('items', { price }) < earlier) state.error = 'a lookup has missed an earlier mutation of its call'
+    if (count('items', { price }) < earlier)
+      state.error = 'a lookup has missed an earlier mutation of its call'
     state.items.x = { price }
   },
 
