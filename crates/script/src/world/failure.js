@@ -54,8 +54,22 @@ function thrownText(error) {
   return 'threw ' + show(error) + ', which is no Error; throw an Error instead';
 }
 
-const placeOf = (error) =>
-  (error instanceof Error && typeof error.stack === 'string' ? host.placeOf(error.stack.toWellFormed()) : undefined);
+const String_indexOf = String.prototype.indexOf;
+
+// Removes the frames of an error's own constructors, as V8 does. The constructor of the base class is the innermost.
+function withoutConstructors(stack, prototype) {
+  if (prototype === null || prototype === Error.prototype) return stack;
+  const rest = withoutConstructors(stack, getPrototypeOf(prototype));
+  const type = getOwnPropertyDescriptor(prototype, 'constructor')?.value;
+  const name = typeof type === 'function' ? getOwnPropertyDescriptor(type, 'name')?.value : undefined;
+  if (typeof name !== 'string' || apply(String_indexOf, rest, ['    at ' + name + ' (']) !== 0) return rest;
+  return apply(String_slice, rest, [apply(String_indexOf, rest, ['\n']) + 1]);
+}
+
+function placeOf(error) {
+  if (!(error instanceof Error) || typeof error.stack !== 'string') return undefined;
+  return host.placeOf(withoutConstructors(error.stack.toWellFormed(), getPrototypeOf(error)));
+}
 
 // What a method's throw means.
 function outcomeOfThrown(name, error) {
