@@ -14,6 +14,7 @@ const { createInterface } = require('node:readline')
 const esbuild = require('esbuild')
 const { name: OWN_NAME } = require('../package.json')
 const { additionsTo } = require('./additions')
+const { placesOf, portable, restoredLines } = require('./bundle-lines')
 const { lookupsOf } = require('./bundle-lookups')
 const { Compiler } = require('./contract-compiler')
 const { currentContract } = require('./contract-file')
@@ -30,9 +31,6 @@ const PARTS = new Map([
 /** Returns an import of this package with the name `conflux`, even if it was installed under a scope. @param {string} specifier */
 const unscoped = (specifier) =>
   `${specifier}/`.startsWith(`${OWN_NAME}/`) ? `conflux${specifier.slice(OWN_NAME.length)}` : specifier
-
-/** Returns a path without the directories in front of its last `node_modules`. @param {string} file */
-const portable = (file) => file.replace(/^.*[/:]node_modules\//, 'node_modules/')
 
 const NODE_MODULE = Symbol('the error of an import of a Node module')
 
@@ -128,21 +126,6 @@ const bundled = (entry, format) =>
     return build(entry, format, ['browser', 'module']).catch(() => Promise.reject(error))
   })
 
-/** Returns the file and the line that each line of a bundle comes from, or `null`. @param {string[]} lines @param {any} sourceMap */
-function placesOf(lines, sourceMap) {
-  const map = new SourceMap(sourceMap)
-  return lines.map((line, i) => {
-    // An entry of an earlier line is found if this one has none up to the column.
-    const entries = [line.search(/\S|$/), line.length].map(
-      (column) => /** @type {import('node:module').SourceMapping} */ (map.findEntry(i, column)),
-    )
-    const entry = entries.find(({ generatedLine }) => generatedLine === i)
-    return entry === undefined
-      ? null
-      : { file: portable(decodeURIComponent(entry.originalSource)), line: entry.originalLine + 1 }
-  })
-}
-
 /** Appends the table that `line_table.rs` reads. @param {string} code @param {ReturnType<typeof placesOf>} places */
 function withLineTable(code, places) {
   const files = [...new Set(places.flatMap((place) => place?.file ?? []))]
@@ -181,8 +164,12 @@ async function bundle(file, isResident) {
     })
   const code = lines.join('\n')
   const sourceMap = JSON.parse(map)
-  const tree = parsed(code, format)
-  const places = placesOf(lines, sourceMap)
+  /** @type {any[]} */
+  const tokens = []
+  const tree = parsed(code, format, tokens)
+  const mappings = new SourceMap(sourceMap)
+  const places = placesOf(lines, mappings)
+  const restored = restoredLines(tokens, places, mappings)
   const fileOf = (/** @type {any} */ { loc }) => sections[loc.start.line - 1]
   const hasZones = inputs.includes('conflux:node_modules/conflux/zones.js')
   const added = additionsTo(tree, code, { fileOf, hasZones })
@@ -193,19 +180,26 @@ async function bundle(file, isResident) {
     .split('\n')
     .slice(1)
     .map((_, i) => ({ file: 'node_modules/conflux/additions', line: i + 1 }))
-  const changed = withInsertions(code, [...added.insertions, ...namesOf(tree, sourceMap)])
-  const whole = front === '' ? changed : front + changed.replace(/^#!/, '//')
+  const insertions = [...added.insertions, ...namesOf(tree, sourceMap)]
+  const wholeWith = (/** @type {typeof insertions} */ breaks) => {
+    const changed = withInsertions(code, [...insertions, ...breaks])
+    return front === '' ? changed : front + changed.replace(/^#!/, '//')
+  }
+  const whole = wholeWith(restored.breaks)
   const contract = isResident ? null : currentContract(entry)
   const text = withLineTable(contract === null ? whole : withContract(whole, contract), [
     ...addedPlaces,
-    ...places,
+    ...restored.places,
   ])
   // Release 2.1.0 added nothing.
   const former = withLineTable(code, places)
+  // The releases up to 2.4.0 restored no line breaks.
+  const joined = withLineTable(wholeWith([]), [...addedPlaces, ...places])
   return {
     name: `${path.parse(entry).name}.bundle.${format === 'cjs' ? 'cjs' : 'mjs'}`,
     text,
     former: former === text ? null : former,
+    joined: joined === text || joined === former ? null : joined,
     has_contract: contract !== null,
     files: inputs
       .filter((input) => !input.startsWith('conflux:'))

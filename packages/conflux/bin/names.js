@@ -7,17 +7,25 @@
 const { SourceMap } = require('node:module')
 const { parse } = require('../cjs/acorn')
 
-/** @typedef {{ start: number, end: number, before: string, after: string }} Insertion Text around a range. It has no line break, so the source map keeps its lines. */
+/** @typedef {{ start: number, end: number, before: string, after: string }} Insertion Text around a range. Only those of `bundle-lines.js` have a line break, so the others keep the lines of the source map. */
 
 /** @param {{ start: number, end: number }} range @param {string} before @param {string} [after] @returns {Insertion} */
 const around = ({ start, end }, before, after = '') => ({ start, end, before, after })
 
-/** Parses the output of esbuild. @param {string} code @param {'esm' | 'cjs'} format @returns {any} */
-const parsed = (code, format) =>
+/**
+ * Parses the output of esbuild.
+ *
+ * @param {string} code
+ * @param {'esm' | 'cjs'} format
+ * @param {any[]} [tokens] receives the tokens
+ * @returns {any}
+ */
+const parsed = (code, format, tokens) =>
   parse(code, {
     ecmaVersion: 'latest',
     sourceType: format === 'esm' ? 'module' : 'commonjs',
     locations: true,
+    onToken: tokens,
   })
 
 /** Calls `visit` with each node of a syntax tree, and its parent. @param {any} tree @param {(node: any, parent: any) => void} visit */
