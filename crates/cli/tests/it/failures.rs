@@ -47,3 +47,26 @@ fn an_id_finds_the_report_or_else_the_logged_call() {
     });
     node.ask(&["failures", &omitted]).ended_with(0).prints(&["again"]).says(&["the log of calls"]);
 }
+
+#[test]
+fn a_filter_finds_the_failed_calls_whose_reports_are_lost() {
+    let place = TestDir::new("failures-restart");
+    let app = "const price = () => { throw new Error('no price') }
+export const rooms = { shop: { initialState: {}, mutations: { price }, views: { all: ({ state }) => state } } }";
+    let (app, data) = (place.write("app.js", app), place.path("a"));
+    let fail = |node: &Node| node.ask(&["perform", "price", "--room", "shop/1", "--as", "anna"]).ended_with(1);
+    let node = Node::start(&app, &["--data", &data]);
+    fail(&node);
+    drop(node);
+    let node = Node::start(&app, &["--data", &data]);
+    fail(&node);
+
+    for filter in ["--caller=anna", "--room=shop/1", "--function=shop.price", "--function=price"] {
+        let listed = node.ask(&["failures", filter, "--json"]).ended_with(0).says(&["the log of calls"]).answers();
+        let facts = Vec::from_iter(listed.iter().map(|it| (it["function"].as_str(), it["stack"].is_string())));
+        assert_eq!(facts, [(Some("shop.price"), false), (Some("shop.price"), true)], "{filter}");
+    }
+    let newest = node.ask(&["failures", "--caller=anna", "--limit=1", "--json"]).ended_with(0).answers();
+    assert!(newest.len() == 1 && newest[0]["stack"].is_string(), "{newest:?}");
+    node.ask(&["failures", "--function=rice"]).ended_with(0).says(&["no member remembers"]);
+}

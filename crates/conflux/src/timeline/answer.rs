@@ -119,6 +119,9 @@ pub struct LoggedCall {
     /// The id of the call's failure, as its caller and its [report](crate::failures) have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_id: Option<FailureId>,
+    /// The name of the failed function, as its report has it. Only a node's own log has this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub function: Option<String>,
     /// The result.
     #[serde(flatten)]
     pub result: CallResult,

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::base::failures::FailureId;
+use crate::base::function_runs::FunctionName;
 use crate::base::json::json;
 use crate::calls::failure_id::{failure_id, is_reported};
 use crate::disk::history::segment::{BatchKey, HistoryPoint};
@@ -109,6 +110,7 @@ pub(super) fn entry(header: &Header, position: usize, index: Index, node: &str, 
         duration_us: None,
         console: Vec::new(),
         failure_id: None,
+        function: None,
         result,
     }
 }
@@ -181,6 +183,13 @@ pub(super) fn describe<C: Container>(header: &Header, call: &DecidedCall<'_, C>)
         logged.failure_id = failure_id_of(call);
     }
     Some(LoggedCall { room: room.map(|room| room.to_string()), ..logged })
+}
+
+/// Returns the name that the report of a failed call has.
+fn failed_function<C: Container>(container: &C, call: &LoggedCall) -> Option<String> {
+    let method = call.failure_id.and(call.method.as_deref())?;
+    let room = call.room.as_deref().and_then(|room| RoomName::new(room).ok());
+    Some(FunctionName::in_room(container, room.as_ref(), method).to_string())
 }
 
 /// Presents a call as the log of `room` shows it, if one part of its action is in that room.
@@ -336,6 +345,9 @@ impl<C: Container> Past<C> {
                             && failure_id_of(call) == sought
                         {
                             logged.failure_id = sought;
+                        }
+                        if let Some(logged) = &mut logged {
+                            logged.function = failed_function(&*container, logged);
                         }
                         match &query.room {
                             Some(room) => logged.map(|it| narrow(room, it)),

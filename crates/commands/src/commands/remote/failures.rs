@@ -1,6 +1,9 @@
 //! `conflux failures`: lists the reports of failed functions, or shows one.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -12,11 +15,11 @@ use conflux::keep::format_time;
 use conflux::text::one_line;
 use conflux::timeline::{CallSource, LogQuery, LoggedCall};
 use conflux_core::RoomName;
-use conflux_http::client::Client;
+use conflux_http::client::{Client, ClientError};
 use serde_json::json;
 
 use crate::args::values::number_between;
-use crate::commands::remote::exit_status::{RemoteError, print_line};
+use crate::commands::remote::exit_status::{RemoteError, error_message, print_line};
 use crate::commands::remote::target::At;
 use crate::ui::columns::aligned;
 use crate::ui::exit::{Exit, Refusal};
@@ -26,6 +29,12 @@ use crate::ui::text::shortened;
 
 /// The maximum number of characters of a message in the list.
 const SHOWN_CHARS: usize = 120;
+
+/// The maximum number of characters of a caller in the list. The id of a guest would push the message off the screen.
+const CALLER_CHARS: usize = 40;
+
+/// The time for which a list searches the log of calls.
+const SEARCH_TIME: Duration = Duration::from_secs(3);
 
 /// The arguments of `failures`.
 #[derive(Debug, Args)]
@@ -66,18 +75,77 @@ impl FailureOptions {
             caller: self.caller.clone(),
             limit: Some(self.limit),
         };
-        let list = client.failures(&query)?;
+        let mut list = client.failures(&query)?;
         if !list.missing.is_empty() {
             tell!(
                 "the reports of these members are missing, because they have not answered: {}",
                 list.missing.join(", ")
             );
         }
+        // Without a filter, a flood in the log would displace the reports of all other failures.
+        if self.function.is_some() || self.room.is_some() || self.caller.is_some() {
+            self.add_logged_calls(&client, &query, &mut list.failures);
+        }
         match self.id {
             Some(id) => self.show(&client, id, list.failures)?,
             None => self.list(list)?,
         }
         Ok(Exit::Good)
+    }
+
+    /// Adds the failed calls whose reports no member has, as after a restart of the leader. `reports` has the newest first.
+    fn add_logged_calls(&self, client: &Client, query: &FailureQuery, reports: &mut Vec<FailureReport>) {
+        let reported = BTreeSet::from_iter(reports.iter().map(|report| report.id));
+        match waiting("searching the log of calls", || self.merge_log(client, query, reports)) {
+            Ok(true) => {}
+            Ok(false) => {
+                tell!("only the newest calls were searched: `conflux log --rejected` lists older failed calls")
+            }
+            Err(error) => tell!(
+                "failed calls may be missing, because the log is not available: {}",
+                one_line(&error_message(&error))
+            ),
+        }
+        let added = reports.iter().filter(|report| !reported.contains(&report.id)).count();
+        if added > 0 {
+            tell!("failures from the log of calls, whose reports and stacks no member remembers: {added}");
+        }
+    }
+
+    /// Returns whether the search has ended in time.
+    fn merge_log(
+        &self,
+        client: &Client,
+        query: &FailureQuery,
+        reports: &mut Vec<FailureReport>,
+    ) -> Result<bool, ClientError> {
+        let mut listed = BTreeSet::from_iter(reports.iter().map(|report| report.id));
+        let mut search = LogQuery::default();
+        search.rejected = true;
+        search.room.clone_from(&query.room);
+        search.caller.clone_from(&query.caller);
+        search.limit = Some(FAILURES_LIMIT_MAX);
+        let begun = Instant::now();
+        while begun.elapsed() < SEARCH_TIME {
+            let page = client.log(&search)?;
+            let oldest_ms = page.calls.first().map(|call| call.time_ms);
+            for call in page.calls.into_iter().rev() {
+                let Some(id) = call.failure_id else { continue };
+                let report = report_of(id, call);
+                if query.matches(&report) && listed.insert(id) {
+                    reports.push(report);
+                }
+            }
+            reports.sort_by_key(|report| Reverse(report.time_ms));
+            reports.truncate(self.limit);
+            let last_listed = reports.get(self.limit - 1);
+            let is_full = last_listed.zip(oldest_ms).is_some_and(|(last, oldest_ms)| last.time_ms >= oldest_ms);
+            if is_full || !page.more || page.next.is_none() {
+                return Ok(true);
+            }
+            search.before = page.next;
+        }
+        Ok(false)
     }
 
     fn list(&self, list: FailureList) -> Result<(), Refusal> {
@@ -106,7 +174,7 @@ impl FailureOptions {
     fn show(&self, client: &Client, id: FailureId, mut reports: Vec<FailureReport>) -> Result<(), RemoteError> {
         if reports.is_empty() {
             let advice = format!(
-                "The log of the node that ran the code may have its line: run `journalctl --unit conflux --grep {id}` on each machine"
+                "The log of the node that ran the code may have its line. On the machines of `npm run deploy`, run `journalctl --unit conflux --grep {id}`"
             );
             let Some(call) = waiting("searching the log of calls", || logged_call(client, id))? else {
                 let message = format!("no member remembers the failure {id}, and no retained call has it. {advice}");
@@ -150,7 +218,7 @@ fn report_of(id: FailureId, call: LoggedCall) -> FailureReport {
         time_ms: call.time_ms,
         node: call.node,
         function_type: if is_of_leader { FunctionType::Timer } else { FunctionType::Mutation },
-        function: call.method.unwrap_or_default(),
+        function: call.function.or(call.method).unwrap_or_default(),
         room: call.room,
         caller: call.caller,
         message: call.result.reason.unwrap_or_default(),
@@ -169,7 +237,7 @@ fn table(reports: &[FailureReport]) -> String {
             report.function_type.to_string(),
             report.function.clone(),
             report.room.as_deref().unwrap_or("-").to_owned(),
-            report.caller.as_deref().unwrap_or("-").to_owned(),
+            shortened(report.caller.as_deref().unwrap_or("-"), CALLER_CHARS),
             shortened(&report.message, SHOWN_CHARS),
         ]);
     }

@@ -17,7 +17,7 @@ pub const FAILURES_LIMIT_MAX: usize = 500;
 pub struct FailureQuery {
     /// The failure's id.
     pub id: Option<FailureId>,
-    /// The function's name.
+    /// The function's name, with or without its kind.
     pub function: Option<String>,
     /// The room's name.
     pub room: Option<String>,
@@ -33,10 +33,13 @@ impl FailureQuery {
     }
 
     pub(super) fn matches_function(&self, function: &str) -> bool {
-        self.function.as_deref().is_none_or(|wanted| wanted == function)
+        let name = function.split_once('.').map_or(function, |(_, name)| name);
+        self.function.as_deref().is_none_or(|wanted| wanted == function || wanted == name)
     }
 
-    pub(super) fn matches(&self, report: &FailureReport) -> bool {
+    /// Returns whether the query selects a report.
+    #[must_use]
+    pub fn matches(&self, report: &FailureReport) -> bool {
         self.id.is_none_or(|id| id == report.id)
             && self.matches_function(&report.function)
             && (self.room.is_none() || self.room == report.room)
