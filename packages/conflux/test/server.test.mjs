@@ -340,7 +340,7 @@ describe('the process of --server', { concurrency: true }, () => {
       ),
     )
     assert.ok(child.log.split('\n').length < 10_000 && !child.log.includes('\u001b[2J'))
-    assert.match(programs.run('status', '--at', operator), /a: server.js is running, failures: 3/)
+    assert.match(programs.run('status', '--at', operator), /a: server.js is running, crashes: 3/)
     assert.deepEqual(statuses, [])
 
     const last = await pid()

@@ -349,12 +349,7 @@ impl Rows {
         let line = |report: &NodeReport| {
             let server = report.server.as_ref()?;
             let state = if server.running { "running" } else { "down" };
-            Some(format!(
-                "\n{}: {} is {state}, failures: {}",
-                report.status.id,
-                one_line(&server.file),
-                server.failures
-            ))
+            Some(format!("\n{}: {} is {state}, crashes: {}", report.status.id, one_line(&server.file), server.failures))
         };
         self.reports().filter_map(line).collect()
     }
