@@ -79,7 +79,7 @@ kinds! {
     /// Timers were set under a wrong time.
     WrongTimers "wrong_timers": "List them with `conflux pending --wrong-time`, and run `conflux pending --move --mutation NAME`, or `--keep` if their dates are right.",
     /// Timers, presence or the end of rooms fail.
-    Timers "timers": "Fix the function that fails, and deploy it. If a migration has damaged the state, restore the time before it: `conflux restore --time`.",
+    Timers "timers": "Find the error with `conflux failures`. Deploy a fix of the function, or correct a wrong value with `conflux edit`. If a migration has damaged the state, restore the time before it: `conflux restore --time`.",
     /// Effects have been stuck for a minute.
     Effects "effects": "Repair the receiver, or give all nodes the setting that the reason names.",
     /// A failure delays a job.
