@@ -66,7 +66,7 @@ fn an_edit_is_tried_logged_undone_and_redone() {
     assert_eq!(credit(&node), 5);
 
     let granted = index_of(node.ask(&["perform", "grant", "2", "--room", "anna"]));
-    undo(&node, &redone).ended_with(3).says(&["which now has 7"]);
+    undo(&node, &redone).ended_with(3).says(&["the undo", "has changed since the edit, and is now 7"]);
     undo(&node, &granted).ended_with(2).says(&["is not an edit"]);
     undo(&node, "9999").ended_with(2).says(&["no action at 9999"]);
     assert_eq!(credit(&node), 7);

@@ -22,6 +22,8 @@ const OPERATIONS_MAX: usize = 4096;
 /// An error shows this many characters of a path or a value.
 const SHOWN_CHARS: usize = 200;
 
+const UNDO_ADVICE: &str = "Unless the edit is already undone, correct the value with a new edit";
+
 /// The reason why a patch is not applied.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PatchRefusal {
@@ -31,10 +33,33 @@ pub(crate) enum PatchRefusal {
     TooLong(usize),
     #[error("operation {number} of the patch {problem}")]
     Operation { number: usize, problem: OperationError },
+    #[error(
+        "the undo would erase later work: the value at {path:?} has changed since the edit, and is now {found}. {UNDO_ADVICE}"
+    )]
+    UndoOfChanged { path: String, found: String },
+    #[error("the undo would erase later work: the value at {0:?} has been removed since the edit. {UNDO_ADVICE}")]
+    UndoOfRemoved(String),
+    #[error(
+        "the undo no longer fits: an upgrade has brought the state to version {0} since the edit. Correct the value with a new edit"
+    )]
+    UndoOfMigrated(u32),
     #[error("the state must stay an object")]
     NotAnObject,
     #[error("the new state has the key {SCHEDULE:?}: leave it out, and the timers, effects and jobs stay as they are")]
     HasSchedule,
+}
+
+impl PatchRefusal {
+    /// Describes a failed operation. Nobody has written the operations of an undo, so their numbers would mean nothing.
+    fn of_operation(patch: &Tree, number: usize, problem: OperationError) -> PatchRefusal {
+        let is_undo = patch.item(0).is_some_and(|first| first.field("version").is_some());
+        match problem {
+            OperationError::Differs { path, found } if is_undo => PatchRefusal::UndoOfChanged { path, found },
+            OperationError::Missing(path) if is_undo => PatchRefusal::UndoOfRemoved(path),
+            OperationError::OtherVersion(version) if is_undo => PatchRefusal::UndoOfMigrated(version),
+            problem => PatchRefusal::Operation { number, problem },
+        }
+    }
 }
 
 /// The reason why one operation fails. Its text follows the operation's name.
@@ -87,7 +112,7 @@ impl Tree {
         let work_left = self.weight().saturating_mul(2).saturating_add(Growth::Call.max(0));
         let mut patcher = Patcher { state: self.clone(), version, work_left, insertions: BTreeMap::new() };
         for (number, operation) in (1..).zip(patch.items()) {
-            patcher.apply(operation).map_err(|problem| PatchRefusal::Operation { number, problem })?;
+            patcher.apply(operation).map_err(|problem| PatchRefusal::of_operation(patch, number, problem))?;
         }
         let state = patcher.finish();
         if !state.is_object() {
@@ -308,7 +333,7 @@ fn differs(path: &str, found: &Tree) -> OperationError {
     let mut json = Vec::new();
     let found = match found.append_text_within(&mut json, SHOWN_CHARS) {
         Ok(()) => String::from_utf8_lossy(&json).into_owned(),
-        Err(_) => "a long one".to_owned(),
+        Err(_) => "a long value".to_owned(),
     };
     OperationError::Differs { path: shown(path), found }
 }

@@ -191,7 +191,7 @@ fn an_undo_is_rejected_after_a_conflicting_change() {
         let mut app = shop(&first);
         let undo = undo_of(&mut app, &patch);
         action(app.call("shop/a", "store", &json!([later])));
-        assert_rejects(&mut app, "shop/a", &undo, "expects another value");
+        assert_rejects(&mut app, "shop/a", &undo, "has changed since the edit");
     }
 }
 
