@@ -86,7 +86,9 @@ fn a_refused_edit_changes_nothing() {
     node.ask(&["perform", "(edit)", PATCH, "\"a test\"", "--room", "anna"]).ended_with(2);
     node.ask(&["perform", "(edit)", PATCH, "\"a test\"", "--room", "anna", "--dry-run"]).ended_with(2);
     node.ask(&["rooms", "--hold", "--prefix", "anna"]).ended_with(0);
-    edit(&node, PATCH, &[]).ended_with(1).says(&["never proposed"]);
+    for options in [&[][..], &["--dry-run"]] {
+        edit(&node, PATCH, options).ended_with(1).says(&["never proposed", "holds the room"]);
+    }
     assert_eq!(credit(&node), 1);
 }
 

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::{Response, StatusCode};
 use conflux::repair::RoomEdit;
 use conflux::timeline::{CallOutcome, CallResult, DryRun};
-use conflux::{Failure, JsonOutcome, RoomName};
+use conflux::{Failure, JsonOutcome, RoomName, SkipReason};
 use serde_json::json;
 
 use crate::context::scope::Scope;
@@ -29,6 +29,16 @@ pub(crate) async fn edit(State(app): State<Arc<AppState>>, request: Request) -> 
         return Err(response::missing_room());
     }
     let answer = if edit.dry_run {
+        if let Some(room) = &edit.room {
+            let holds = match repairs(&app)?.holds().await {
+                Ok(holds) => holds,
+                Err(error) => return not_changed(&error),
+            };
+            if let Some(hold) = holds.iter().find(|hold| hold.scope.contains(room)) {
+                let reason = SkipReason::Held { room: room.clone(), hold: hold.id() };
+                return Ok(response::outcome(JsonOutcome::NeverProposed(reason)).1);
+            }
+        }
         let _permit = app.heavy.acquire().await.expect("it is never closed");
         let room = edit.room.clone();
         repairs(&app)?.try_edit(edit).await.map(|run| answer_of_dry_run(run, room.as_ref()))
