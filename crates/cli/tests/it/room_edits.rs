@@ -49,8 +49,8 @@ fn credit(node: &Node) -> Value {
 #[test]
 fn an_edit_is_tried_logged_undone_and_redone() {
     let (_place, node) = start("edit-undo");
-    let tried = edit(&node, PATCH, &["--dry-run"]).ended_with(0).answers().remove(0);
-    assert_eq!(tried["differences"][0]["after"], "5");
+    assert_eq!(edit(&node, PATCH, &["--dry-run"]).ended_with(0).stdout.trim_end(), "state.credit: 1 -> 5");
+    edit(&node, "[]", &["--dry-run"]).ended_with(0).says(&["changes no value"]);
     assert_eq!(credit(&node), 1);
 
     let edited = index_of(edit(&node, PATCH, &["--request-id", "17"]).says(&["edit --undo"]));
@@ -106,7 +106,7 @@ fn a_sleeping_room_is_edited_and_a_migration_ends_its_undo() {
     node.ask(&["perform", "grant", "1", "--room", "anna"]).ended_with(0);
     put_anna_to_sleep();
     let to_zero = PATCH.replace('5', "0");
-    assert_eq!(edit(&node, &to_zero, &["--dry-run"]).ended_with(0).answers()[0]["differences"][0]["before"], "1");
+    edit(&node, &to_zero, &["--dry-run"]).ended_with(0).prints(&["state.credit: 1 -> 0"]);
     let edited = index_of(edit(&node, &to_zero, &[]));
     put_anna_to_sleep();
 

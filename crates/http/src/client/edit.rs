@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use conflux::repair::RoomEdit;
-use serde_json::{Value, json};
+use conflux::timeline::PathChange;
+use serde::Deserialize;
+use serde_json::json;
 
 use super::Client;
 use super::address::Address;
@@ -15,6 +17,12 @@ use super::response::{CompleteResponse, read_good};
 
 /// All tries of an edit end within this time, which is far less than the time for which nodes remember a request id.
 const EDIT_TIME: Duration = Duration::from_secs(60);
+
+/// The response to a dry run that has passed.
+#[derive(Deserialize)]
+struct TriedEdit {
+    differences: Vec<PathChange>,
+}
 
 #[doc(hidden)]
 #[allow(clippy::missing_errors_doc, reason = "each fails if no node responds, or the edit is refused or rejected")]
@@ -28,10 +36,11 @@ impl Client {
         self.change(ask, EDIT_TIME, read)
     }
 
-    /// Returns the response to the dry run of an edit.
-    pub fn try_edit(&self, edit: RoomEdit) -> Result<Value, ClientError> {
+    /// Returns the first differences that an edit would make.
+    pub fn try_edit(&self, edit: RoomEdit) -> Result<Vec<PathChange>, ClientError> {
         let body = json!(RoomEdit { dry_run: true, ..edit });
         let ask = |address: &Address, turn| self.post(address, "/rooms/edit", &body, turn);
-        self.in_turn_until(Need::Leader, ask, self.read_time, read_good, may_be_asked_again)
+        let tried: TriedEdit = self.in_turn_until(Need::Leader, ask, self.read_time, read_good, may_be_asked_again)?;
+        Ok(tried.differences)
     }
 }

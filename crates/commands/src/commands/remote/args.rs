@@ -85,6 +85,7 @@ Examples:
 
 Prints {{\"index\": ..., \"action\": ...}}, or {{\"rejected\": ...}} with status 3. A failed `test`, the invariant and `unique` reject an
 edit. An undo is rejected if the edited values have changed since. The log keeps each edit with its reason.
+A dry run prints a line PATH: BEFORE -> AFTER for each difference instead.
 An edit needs the admin role, and a script with mutations.
 {AT_HELP}
 {STATUS_HELP}"))]

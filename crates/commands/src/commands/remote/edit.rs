@@ -9,13 +9,15 @@ use conflux::repair::{EditReason, RoomEdit};
 use conflux::text::one_line;
 use conflux::text_file;
 use conflux::timeline::{CallOutcome, LogQuery, LoggedCall};
+use conflux_core::difference::LISTED_MAX;
 use conflux_core::mutation::EDIT;
 use conflux_core::{Index, RoomName};
 use conflux_http::client::{Client, Performed, random_request_id};
 use serde_json::Value;
 
 use crate::args::values::{index, path};
-use crate::commands::remote::exit_status::{RemoteError, finish, print_answer, print_outcome};
+use crate::commands::remote::exit_status::{RemoteError, finish, print_outcome};
+use crate::commands::remote::history::print_differences;
 use crate::commands::remote::target::At;
 use crate::input::reader::text_of;
 use crate::ui::exit::{Exit, Refusal};
@@ -64,8 +66,7 @@ impl EditOptions {
         let reason = self.reason.clone();
         let edit = RoomEdit { room, patch, reason, dry_run: self.dry_run, request_id: Some(request_id) };
         if self.dry_run {
-            let printed = client.try_edit(edit).map_or_else(|error| print_outcome(Err(error)), |it| print_answer(&it));
-            let exit = finish(name, printed)?;
+            let exit = finish(name, print_dry_run(&client, edit))?;
             tell!("dry run: nothing was committed");
             return Ok(exit);
         }
@@ -91,6 +92,17 @@ impl EditOptions {
         words.extend(self.at.words());
         Vec::from_iter(words.iter().map(|word| quoted(word))).join(" ")
     }
+}
+
+fn print_dry_run(client: &Client, edit: RoomEdit) -> Result<Exit, RemoteError> {
+    let differences = client.try_edit(edit)?;
+    print_differences(&differences)?;
+    if differences.is_empty() {
+        tell!("the patch changes no value");
+    } else if differences.len() >= LISTED_MAX {
+        tell!("only the first {LISTED_MAX} differences are shown");
+    }
+    Ok(Exit::Good)
 }
 
 /// Reads the operations of a patch from a file, or from standard input.

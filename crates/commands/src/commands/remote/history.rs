@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::args::values::index;
 use crate::commands::remote::exit_status::{RemoteError, print_line};
 use crate::commands::remote::target::At;
-use crate::ui::exit::Exit;
+use crate::ui::exit::{Exit, Refusal};
 use crate::ui::json::state_text;
 use crate::ui::output::tell;
 use crate::ui::progress::waiting;
@@ -42,10 +42,7 @@ impl DiffOptions {
         if self.json {
             print_line(&json!({"from": diff.from, "to": diff.to, "differences": diff.differences, "more": diff.more}))?;
         } else {
-            for PathChange { path, before, after, .. } in &diff.differences {
-                let [before, after] = [before, after].map(|value| value.as_deref().unwrap_or("nothing"));
-                print_line(&one_line(&format!("state{path}: {before} -> {after}")))?;
-            }
+            print_differences(&diff.differences)?;
         }
         if diff.more {
             tell!(
@@ -58,6 +55,15 @@ impl DiffOptions {
         print_reach(&diff.history);
         Ok(Exit::Good)
     }
+}
+
+/// Prints a line for each difference.
+pub(super) fn print_differences(differences: &[PathChange]) -> Result<(), Refusal> {
+    for PathChange { path, before, after, .. } in differences {
+        let [before, after] = [before, after].map(|value| value.as_deref().unwrap_or("nothing"));
+        print_line(&one_line(&format!("state{path}: {before} -> {after}")))?;
+    }
+    Ok(())
 }
 
 pub(super) fn show_state_at(client: &Client, index: Index) -> Result<Exit, RemoteError> {
