@@ -1,11 +1,9 @@
 /** Measures unique values, counts and jobs on three nodes, beside PostgreSQL. `cargo xtask bench lookups` builds the program and runs this. */
-import { resolve } from 'node:path'
 import { table } from '../launcher/figures.js'
 import { integer, parseRun } from '../launcher/options.js'
 
 const run = parseRun('lookups', ['quota', 'awake', 'asleep', 'signups', 'quiet'], {
   size: (text) => integer('--size', text, 1000, 10_000_000),
-  filled: (text) => resolve(text),
 })
 const { conflux, scale, chosen, own } = run
 
@@ -43,7 +41,7 @@ const quiet = []
 if (chosen.includes('signups') || chosen.includes('quiet')) {
   report('filling')
   const size = own.size ?? Math.round(1_000_000 * scale)
-  const users = await startUsers(run, size, own.filled)
+  const users = await startUsers(run, size)
   compared.unshift(...(await rowsOf('signups', () => signUps(run, users, size))))
   quiet.push(...(await rowsOf('quiet', () => quietRoom(run, users))))
 }

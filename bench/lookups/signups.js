@@ -1,21 +1,18 @@
 /** Measures sign-ups among many unique handles, and the delay that their lookups cause in a quiet room. */
 import { execFile } from 'node:child_process'
-import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
-import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { comparison, percentiles, shown } from '../launcher/figures.js'
 import { directory, fail } from '../launcher/processes.js'
 import { coolCaches } from '../sleep/copies.js'
 import { atRate, during, forEach, openQuietRoom, repeat, verify } from './loads.js'
-import { SOCKETS, idsOf, startConflux, startPeer } from './subjects.js'
+import { SOCKETS, startConflux, startPeer } from './subjects.js'
 
 /** @typedef {import('../launcher/options.js').Run} Run */
 /** @typedef {import('./subjects.js').Subject} Subject */
 /** @typedef {ReturnType<typeof usersOf>} Users */
 /** @typedef {Users & { subject: import('./subjects.js').Conflux }} OwnUsers */
 
-const CLUSTER = 'users'
 const AWAKE = 5000
 const CALLERS = [64, 256]
 const TURN_SECONDS = 3
@@ -23,8 +20,8 @@ const TURN_SECONDS = 3
 /** The number of calls that a page may have in flight. */
 const WINDOW = 16
 
-/** The sign-ups per second beside the quiet room. */
-const STEADY_RATE = 1000
+/** The sign-ups per second beside the quiet room. Nearer to the limit of two cores, queues would hide the disk. */
+const STEADY_RATE = 500
 
 const execute = promisify(execFile)
 
@@ -115,12 +112,6 @@ export function usersOf(subject, size) {
 }
 
 /**
- * @param {string} from
- * @param {string} to
- */
-const copyNodes = (from, to) => execute('cp', ['-r', ...idsOf(CLUSTER).map((id) => join(from, id)), to])
-
-/**
  * @param {import('./subjects.js').Conflux} conflux
  * @param {number} size
  */
@@ -146,29 +137,13 @@ async function fill(conflux, size) {
  *
  * @param {Run} run
  * @param {number} size
- * @param {string} [filled] keeps its data for later runs
  * @returns {Promise<OwnUsers>}
  */
-export async function startUsers({ conflux: program }, size, filled) {
+export async function startUsers({ conflux: program }, size) {
   const awake = Math.min(AWAKE, Math.ceil(size / 10))
-  const start = () =>
-    startConflux(program, CLUSTER, ['--rooms-awake', `${awake}`, '--rooms-max', `${size + 1e8}`])
-  const kept = filled && join(filled, `${size}`)
-  if (kept && existsSync(kept)) {
-    await copyNodes(kept, directory)
-  } else if (kept) {
-    const filling = await start()
-    await fill(filling, size)
-    await filling.end('SIGTERM')
-    // An interrupted copy must not pass for a complete one.
-    const partial = `${kept}.partial`
-    rmSync(partial, { recursive: true, force: true })
-    mkdirSync(partial, { recursive: true })
-    await copyNodes(directory, partial)
-    renameSync(partial, kept)
-  }
-  const conflux = await start()
-  if (!kept) await fill(conflux, size)
+  const flags = ['--rooms-awake', `${awake}`, '--rooms-max', `${size + 1e8}`]
+  const conflux = await startConflux(program, 'users', flags)
+  await fill(conflux, size)
   await execute('sync', ['--file-system', directory])
   await conflux.settle()
   const { rooms, rooms_asleep: asleep } = await conflux.cluster.ask('/status')

@@ -23,7 +23,7 @@ const POOLS = [1, 4, 16, 64]
 const CALL_TIMEOUT_MS = 120_000
 
 /** @param {string} cluster */
-export const idsOf = (cluster) => ['a', 'b', 'c'].map((id) => `${cluster}-${id}`)
+const idsOf = (cluster) => ['a', 'b', 'c'].map((id) => `${cluster}-${id}`)
 
 /**
  * Returns whether a node's tables are current. An operator's statement waits for that, but only for 30 s.
@@ -55,14 +55,9 @@ export async function startConflux(conflux, name, flags) {
       (/** @type {any} */ error) => (error.code === 'rejected' ? false : fail(error)),
     )
 
-  /**
-   * Ends the nodes, and leaves their data.
-   *
-   * @param {NodeJS.Signals} signal
-   */
-  async function end(signal = 'SIGKILL') {
+  async function end() {
     for (const client of clients) client.close()
-    await Promise.all(cluster.nodes.map(({ pid }) => stop(pid, signal)))
+    await Promise.all(cluster.nodes.map(({ pid }) => stop(pid, 'SIGKILL')))
   }
 
   return {

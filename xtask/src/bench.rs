@@ -41,7 +41,7 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench scale [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench server [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench tables [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
-       cargo xtask bench lookups [--rounds N] [--only SECTION,...] [--scale FACTOR] [--size N] [--filled DIR] [--conflux PATH]
+       cargo xtask bench lookups [--rounds N] [--only SECTION,...] [--scale FACTOR] [--size N] [--conflux PATH]
        cargo xtask bench texts [--only keystrokes,paste] [--rounds N] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench keep [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench devtools [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
@@ -64,7 +64,6 @@ Options:
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
   --size N               the number of users among whom lookups measures sign-ups (default: 1000000)
-  --filled DIR           where lookups keeps the nodes' data with those users, so that later runs need no fill
   --scale FACTOR         multiplies the rates, sizes and durations of neighbours, large, writes, sleep, scale, server, tables, lookups, texts, keep and devtools (default: 1)
   --conflux PATH         the program that transfer (between rooms), neighbours, large, writes, sleep, scale, server, tables, lookups, texts, keep and devtools measure (default: target/dist/conflux, which is built first)
 
