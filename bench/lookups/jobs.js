@@ -37,25 +37,41 @@ export async function job({ conflux: program, rounds, scale }, mode) {
     })
   }
 
-  const results = []
-  for (let listing = 0; listing < rounds; listing++) {
+  /** @type {number[]} */
+  const listings = []
+
+  async function prepare() {
     if (mode === 'asleep') await putFollowersToSleep()
     // A snapshot moves the sleeping rooms from memory into their file.
     for (const node of cluster.nodes) await cluster.ask('/snapshot', {}, node)
     await conflux.settle()
-    let seconds = 0
-    const latencies = await quiet.timeDuring(async () => {
-      const begun = performance.now()
-      await seller.perform('announce', [listing])
-      await until('the job', () => announced.get()?.length > listing, 300)
-      seconds = (performance.now() - begun) / 1000
-    })
+  }
+
+  /** Runs one job, and returns its time in seconds. */
+  async function announce() {
+    const listing = listings.length
+    listings.push(listing)
+    const begun = performance.now()
+    await seller.perform('announce', [listing])
+    await until('the job', () => announced.get()?.length > listing, 300)
     const { rooms, rejected } = announced.get()[listing]
     verify("the job's rooms and rejections", [rooms, rejected], [followers, 0])
+    return (performance.now() - begun) / 1000
+  }
+
+  const results = []
+  const timesAlone = []
+  for (let round = 0; round < rounds; round++) {
+    await prepare()
+    timesAlone.push(await announce())
+    await prepare()
+    let seconds = 0
+    const latencies = await quiet.timeDuring(async () => {
+      seconds = await announce()
+    })
     results.push({ seconds, ...percentiles(latencies) })
   }
 
-  const listings = results.map((_, listing) => listing)
   await forEach(followers, 8, async (nth) => {
     const { state } = await cluster.ask(`/state?room=follower/${nth}&linearizable=true`)
     verify(`the inbox of follower/${nth}`, state.inbox, listings)
@@ -64,8 +80,9 @@ export async function job({ conflux: program, rounds, scale }, mode) {
   client.close()
   await conflux.end()
   return [
+    [`a job in ${shown(followers)} rooms that are ${mode}`, spread(timesAlone, 's')],
     [
-      `a job in ${shown(followers)} rooms that are ${mode}`,
+      'the same beside a quiet room',
       spread(
         results.map(({ seconds }) => seconds),
         's',
