@@ -360,13 +360,12 @@ class Test {
       as: (/** @type {string} */ caller, claims = {}) => this.#userIn(userOf(caller, claims), room),
       perform: this.#performer(perform),
       each: this.#jobStarter(room),
-      edit: this.#performer((patch, reason = 'a test') =>
-        this.#node.operator.run({
-          verb: 'edit',
-          room,
-          args: checkedArguments('edit', [{ room, patch, reason }]),
-        }),
-      ),
+      edit: this.#performer(async (patch, reason = 'a test') => {
+        const args = checkedArguments('edit', [{ room, patch, reason }])
+        const result = await this.#node.operator.run({ verb: 'edit', room, args })
+        // An edit that changes nothing has no action, and so no result.
+        return result ?? { reason, undo: [] }
+      }),
       state,
       sql,
       published: (/** @type {string} */ name) =>

@@ -26,4 +26,5 @@ test('a view follows an edit and its undo', async (t) => {
   await assert.rejects(shop.perform('(edit)', [creditOf(9), 'no']), { code: 'unknown_method' })
   await shop.edit(undo)
   assert.equal(await shop.as('anna').query('credit'), 1)
+  assert.deepEqual(await shop.edit(creditOf(1), 'again'), { reason: 'again', undo: [] })
 })

@@ -126,10 +126,10 @@ export interface TestOperator<App = any, In extends string = string> extends Pic
     args?: readonly unknown[],
   ) => Promise<Job>
   /**
-   * Applies a JSON patch to the state of the handle's room, as `conflux edit` does. Resolves with the patch that undoes the edit, or with
-   * `undefined` if nothing has changed. It needs a script.
+   * Applies a JSON patch to the state of the handle's room, as `conflux edit` does. Resolves with the patch that undoes the edit, which
+   * is empty if nothing has changed. It needs a script.
    */
-  edit: (patch: readonly object[], reason?: string) => Promise<{ reason: string; undo: object[] } | undefined>
+  edit: (patch: readonly object[], reason?: string) => Promise<{ reason: string; undo: object[] }>
   /** Returns the values that server functions have published under this name in the room, oldest first. */
   published: <Name extends SignalName<ContainerOf<App, In>>>(
     name: Name,
