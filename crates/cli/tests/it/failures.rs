@@ -55,10 +55,12 @@ fn a_filter_finds_the_failed_calls_whose_reports_are_lost() {
 export const rooms = { shop: { initialState: {}, mutations: { price }, views: { all: ({ state }) => state } } }";
     let (app, data) = (place.write("app.js", app), place.path("a"));
     let fail = |node: &Node| node.ask(&["perform", "price", "--room", "shop/1", "--as", "anna"]).ended_with(1);
-    let node = Node::start(&app, &["--data", &data]);
+    // Without a history, a restart would lose a call that the node's first snapshot covers.
+    let options = ["--data", &data, "--history", "1h"];
+    let node = Node::start(&app, &options);
     fail(&node);
     drop(node);
-    let node = Node::start(&app, &["--data", &data]);
+    let node = Node::start(&app, &options);
     fail(&node);
 
     for filter in ["--caller=anna", "--room=shop/1", "--function=shop.price", "--function=price"] {
