@@ -91,6 +91,7 @@ export async function fetch(request, { caller, claims, asUser, asOperator }) {
     case '/api/crash': process.exit(3)
     case '/api/hang': for (;;);
     case '/api/leak': for (const kept = []; ; await new Promise((resolve) => setTimeout(resolve, 5))) kept.push(Buffer.alloc(5_000_000, 1))
+    case '/api/print': console.log('one more line'); return new Response()
     case '/api/flood': for (let n = 0; n < 20_000; n++) console.log('line ' + n + ' \\u001b[2J')
   }
 }

@@ -334,8 +334,10 @@ describe('the process of --server', { concurrency: true }, () => {
     }
     await fetch(`${child.users}/api/flood`)
     await anna.perform('note', ['flood'])
+    await fetch(`${child.users}/api/throw`)
+    // The count of the omitted lines precedes the next line.
     await programs.until(() =>
-      fetch(`${child.users}/api/throw`).then(
+      fetch(`${child.users}/api/print`).then(
         () => /lines were omitted/.test(child.log) && /the secret plan/.test(child.log),
       ),
     )

@@ -110,12 +110,15 @@ test('a client without a token or a secret reads, and makes no call', async (t) 
   )
 })
 
+/** Each failure has its own id. */
+const withoutIds = (outcomes) => JSON.parse(JSON.stringify(outcomes).replaceAll(/\b[\da-f]{16}\b/g, 'ID'))
+
 test('a request gets what a page gets, and learns no more of a failure', async (t) => {
   const { programs, users } = await oneNode(t, GENEROUS)
   const server = connect(users, { token: tokenFor('anna') })
   assert.deepEqual(
-    await outcomesOf(server),
-    await outcomesOf(programs.connect(users, { token: tokenFor('anna') })),
+    withoutIds(await outcomesOf(server)),
+    withoutIds(await outcomesOf(programs.connect(users, { token: tokenFor('anna') }))),
   )
   assert.equal(await server.room('r').perform('add', ['x']), 1)
   assert.deepEqual(await server.query('items', [], { room: 'r' }), [['login:anna', 'x']])
