@@ -20,6 +20,9 @@ use crate::tables::sqlite::Database;
 const POLL_PAUSE: Duration = Duration::from_millis(1);
 const POLLS_MAX: usize = 5000;
 
+/// It waits for a build only this many times, because its caller may need none of the unfinished tables.
+const BUILD_POLLS_MAX: usize = 1000;
+
 impl Tables {
     /// Returns the index of the node's state.
     pub(in crate::tables) fn committed_index(&self) -> Index {
@@ -77,9 +80,10 @@ impl Tables {
         let is_current = |reading: &Reading| reading.state().1.0 >= index && reading.state().1.1 >= resets;
         // The future keeps its place in the queue between two polls.
         let mut turn = Box::pin(self.read());
-        for _ in 0..POLLS_MAX {
+        for polls in 0..POLLS_MAX {
+            let awaits_build = |reading: &Reading| reading.copy.building != 0 && polls < BUILD_POLLS_MAX;
             match turn.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-                Poll::Ready(Some(reading)) if is_current(&reading) => return Ok(reading),
+                Poll::Ready(Some(reading)) if is_current(&reading) && !awaits_build(&reading) => return Ok(reading),
                 Poll::Ready(outdated) => {
                     drop(outdated);
                     self.request();
